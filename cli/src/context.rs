@@ -145,10 +145,10 @@ mod tests {
         async fn connect(&self, address: &str) -> io::Result<Connection> {
             assert_eq!(address, DEFAULT_COORDINATOR);
             match self.has_coordinator {
-                true => Ok(Connection {
-                    socket: Box::new(tokio::io::empty()),
-                    peer: address.to_owned(),
-                }),
+                true => Ok(Connection::new(
+                    Box::new(tokio::io::empty()),
+                    address.to_owned(),
+                )),
                 false => Err(io::ErrorKind::ConnectionRefused.into()),
             }
         }

@@ -25,6 +25,8 @@ pub(crate) enum Exit {
     StorageFull = 7,
     /// The job succeeded, and something is missing; or `holdfast health` found something that needs a person.
     Problems = 8,
+    /// The caller is not authenticated, or lacks a right.
+    Denied = 9,
     /// Ctrl-C while waiting for a job. The job goes on.
     Interrupted = 130,
 }
@@ -47,6 +49,7 @@ impl Exit {
             | ErrorCode::Unavailable
             | ErrorCode::ResourceExhausted
             | ErrorCode::DeadlineExceeded => Self::Unavailable,
+            ErrorCode::Unauthenticated | ErrorCode::PermissionDenied => Self::Denied,
             ErrorCode::Corrupted => Self::Corrupted,
             ErrorCode::StorageFull => Self::StorageFull,
             _ => Self::Failed,

@@ -10,10 +10,10 @@ use holdfast_collection::{StoreOptions, SystemStores};
 use holdfast_coordinator::{
     Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
 };
-use holdfast_env::Env;
+use holdfast_env::{Env, PlaintextPolicy};
 use holdfast_metrics::MetricsServer;
 use holdfast_mvcc::{MvccStore, ServeHandle, serve};
-use holdfast_node::ClusterKey;
+use holdfast_node::{ClusterKey, Tls};
 use holdfast_sql::{SqlOptions, SqlServer};
 use holdfast_types::{ErrorCode, Fault, Locality, Millis, NodeId, WorkerId};
 use holdfast_worker::{Worker, WorkerConfig, WorkerHandle};
@@ -191,12 +191,17 @@ pub(crate) async fn start_coordinator(
         raft.heartbeat = ALONE / 2;
         raft.disk_reserve = RESERVE_ALONE;
     }
+    let tls = Tls::of_key(env, &key);
     let mut config = CoordinatorConfig::new(raft, role.listen, key);
+    if !role.for_good {
+        config.plaintext = PlaintextPolicy::allowed();
+    }
     if role.alone {
         config.bootstrap = Bootstrap::Init(Vec::new());
     }
     let stores = Arc::new(SystemStores::with_options(env, role.stores));
-    let handle = Coordinator::start(config, env.clone(), stores).await?;
+    let env = tls.env(config.plaintext.clone());
+    let handle = Coordinator::start(config, env, stores).await?;
     Ok(RunningCoordinator {
         address: handle.address().to_owned(),
         api: Arc::new(handle.api()),
@@ -229,12 +234,23 @@ pub(crate) async fn start_metrics(
 pub(crate) async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, Fault> {
     let key = read_key(env, &role.key_file).await?;
     let work_dir = role.work_dir.unwrap_or_else(|| temporary(&key, &role.id));
-    let sources = Arc::new(Sources::new(env, key.clone(), work_dir, role.pg_tools));
+    let tls = Tls::of_key(env, &key);
+    // Members that were started without a key file have no TLS.
+    let members = tls.net(PlaintextPolicy::allowed());
+    let sources = Arc::new(Sources::new(
+        env,
+        members,
+        key.clone(),
+        work_dir,
+        role.pg_tools,
+    ));
     let mut config = WorkerConfig::new(role.id, role.coordinators, key);
     config.locality = role.locality;
     config.slots = role.slots;
+    config.plaintext = PlaintextPolicy::allowed();
     let stores = Arc::new(SystemStores::with_options(env, role.stores));
-    Worker::start(config, env.clone(), sources, stores).map(RunningWorker)
+    let env = tls.env(config.plaintext.clone());
+    Worker::start(config, env, sources, stores).map(RunningWorker)
 }
 
 /// Where a worker's files go that was not told: the same place after a restart, which empties it, and that of no other worker.
@@ -271,7 +287,9 @@ pub(crate) async fn start_member(env: &Env, role: MemberRole) -> Result<RunningM
     if let Some(ttl) = role.time_to_live {
         store.set_time_to_live(ttl).await?;
     }
-    serve(env, &role.listen, store).await.map(RunningMember)
+    serve(env, &role.listen, store, PlaintextPolicy::allowed())
+        .await
+        .map(RunningMember)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! What a coordinator is started with.
 
+use holdfast_env::PlaintextPolicy;
 use holdfast_ledger::{Command, Ledger, LogPosition, Outcome};
 use holdfast_node::ClusterKey;
 use holdfast_raft::{Observer, RaftConfig};
@@ -81,6 +82,9 @@ pub struct CoordinatorConfig {
     pub bootstrap: Bootstrap,
     /// The key that every process of the cluster has.
     pub cluster_key: ClusterKey,
+    /// Whether coordinators and workers may connect without TLS. Share it with the environment's
+    /// network: the coordinator refuses plaintext as soon as every process has TLS.
+    pub plaintext: PlaintextPolicy,
     /// Bounds on requests.
     pub limits: ControlLimits,
     /// How much longer than a lease lasts a worker must have been silent before it expires: covers the message's way and what
@@ -111,6 +115,7 @@ impl CoordinatorConfig {
             listen: listen.into(),
             bootstrap: Bootstrap::default(),
             cluster_key,
+            plaintext: PlaintextPolicy::refused(),
             limits: ControlLimits::default(),
             lease_margin: Duration::from_secs(1),
             io_timeout: Duration::from_secs(45),

@@ -36,6 +36,7 @@ mod location;
 mod manifest;
 mod missing_worker;
 mod notes;
+mod plaintext;
 pub mod plan;
 mod questions;
 mod replica;

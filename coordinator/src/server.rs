@@ -4,7 +4,7 @@ use holdfast_collection::StoreProvider;
 use holdfast_env::Env;
 use holdfast_keys::KeyService;
 use holdfast_ledger::Ledger;
-use holdfast_proto::{DESCRIPTORS, incoming};
+use holdfast_proto::{DESCRIPTORS, NodesOnly, incoming};
 use holdfast_raft::{KeyCheck, Participation, RaftNode};
 use holdfast_types::{ErrorCode, Fault};
 use std::fmt;
@@ -22,6 +22,7 @@ use crate::core::Core;
 use crate::job_ids::JobIds;
 use crate::leader_term::CurrentTerm;
 use crate::link::{WorkerLinkService, not_leader};
+use crate::plaintext;
 use crate::replica::{ProposeLatency, Replica};
 
 /// Between two HTTP/2 pings of the server, and for the answer: a worker or client whose machine has gone is noticed within the
@@ -42,6 +43,8 @@ const CONTROL_SERVICE: &str = "holdfast.v1.Control";
 impl Coordinator {
     /// Starts a coordinator on the current tokio `LocalSet`: its actors stay on this thread.
     ///
+    /// The network of `env` must come from [`holdfast_node::Tls`], or no process can connect.
+    ///
     /// With [`Bootstrap::Init`] and no other members, the cluster exists when this returns; with other members it is founded as
     /// soon as they can be reached.
     ///
@@ -53,6 +56,7 @@ impl Coordinator {
         env: Env,
         stores: Arc<dyn StoreProvider>,
     ) -> Result<CoordinatorHandle, Fault> {
+        plaintext::recall(&config, &env).await;
         let listener = env.net.listen(&config.listen).await.map_err(|error| {
             Fault::new(
                 ErrorCode::Unavailable,
@@ -85,6 +89,7 @@ impl Coordinator {
         let server = serve(&core, &api, listener);
         let leader = Leader::start(Arc::clone(&core));
         tokio::spawn(watch_peers(Arc::clone(&core)));
+        tokio::spawn(plaintext::end_after_upgrade(Arc::clone(&core)));
         let handle = CoordinatorHandle {
             core,
             api,
@@ -107,13 +112,14 @@ fn serve(
     let control = ControlService::new(Arc::new(api.clone()), Arc::new(local), core.config.limits);
     let (reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(Arc::clone(core), reporter));
+    let nodes = NodesOnly::new(core.config.plaintext.clone(), Arc::clone(&core.env.clock));
     let mut router = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .max_concurrent_streams(MAX_STREAMS)
         .http2_max_header_list_size(MAX_HEADERS)
-        .add_service(core.replica.node().service())
-        .add_service(WorkerLinkService::new(Arc::clone(core)).into_server())
+        .add_service(nodes.guard(core.replica.node().service()))
+        .add_service(nodes.guard(WorkerLinkService::new(Arc::clone(core)).into_server()))
         .add_service(control.into_server())
         .add_service(health);
     let reflection = tonic_reflection::server::Builder::configure()

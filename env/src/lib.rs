@@ -10,8 +10,10 @@ mod clock;
 mod compute;
 mod disk;
 mod entropy;
+mod log_limit;
 mod memory_disk;
 mod net;
+mod peer;
 mod real;
 #[cfg(feature = "redb")]
 mod redb_backend;
@@ -21,8 +23,10 @@ pub use clock::Clock;
 pub use compute::Compute;
 pub use disk::{BlockFile, Disk};
 pub use entropy::Entropy;
+pub use log_limit::LogLimit;
 pub use memory_disk::MemoryDisk;
 pub use net::{Connection, Listener, Net, Socket};
+pub use peer::{Identity, PeerIdentity, PlaintextPolicy};
 pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet};
 #[cfg(feature = "redb")]
 pub use redb_backend::RedbFile;

@@ -3,7 +3,10 @@
 use async_trait::async_trait;
 use std::fmt::Debug;
 use std::io;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::PeerIdentity;
 
 /// Anything that bytes go in and out of.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -16,6 +19,20 @@ pub struct Connection {
     pub socket: Box<dyn Socket>,
     /// The peer's address, for logs and errors.
     pub peer: String,
+    /// What the peer of an accepted connection has proved about itself.
+    pub identity: PeerIdentity,
+}
+
+impl Connection {
+    /// A connection whose peer has proved nothing.
+    #[must_use]
+    pub fn new(socket: Box<dyn Socket>, peer: String) -> Self {
+        Self {
+            socket,
+            peer,
+            identity: PeerIdentity::default(),
+        }
+    }
 }
 
 impl Debug for Connection {
@@ -31,6 +48,11 @@ impl Debug for Connection {
 pub trait Net: Debug + Send + Sync {
     /// Opens a stream. The caller sets the deadline: a lost packet can make this wait for ever.
     async fn connect(&self, address: &str) -> io::Result<Connection>;
+
+    /// Opens a stream, and waits at most `round_trip` for each exchange that this takes.
+    async fn connect_within(&self, address: &str, round_trip: Duration) -> io::Result<Connection> {
+        tokio::time::timeout(round_trip, self.connect(address)).await?
+    }
 
     /// Opens a stream to a socket of the local machine, by its path. `Unsupported` where there are none (the simulator).
     async fn connect_local(&self, path: &str) -> io::Result<Connection> {

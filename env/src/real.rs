@@ -82,18 +82,12 @@ impl Net for SystemNet {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
         let socket = tokio::net::TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
-        Ok(Connection {
-            socket: Box::new(socket),
-            peer: address.to_owned(),
-        })
+        Ok(Connection::new(Box::new(socket), address.to_owned()))
     }
 
     async fn connect_local(&self, path: &str) -> io::Result<Connection> {
         let socket = tokio::net::UnixStream::connect(path).await?;
-        Ok(Connection {
-            socket: Box::new(socket),
-            peer: path.to_owned(),
-        })
+        Ok(Connection::new(Box::new(socket), path.to_owned()))
     }
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
@@ -142,10 +136,7 @@ impl Listener for SystemListener {
     async fn accept(&mut self) -> io::Result<Connection> {
         let (socket, peer) = self.listener.accept().await?;
         socket.set_nodelay(true)?;
-        Ok(Connection {
-            socket: Box::new(socket),
-            peer: peer.to_string(),
-        })
+        Ok(Connection::new(Box::new(socket), peer.to_string()))
     }
 }
 

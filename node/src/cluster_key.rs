@@ -21,6 +21,10 @@ const DATA_KEY_PURPOSE: &[u8] = b"holdfast data key v1 of chain key ";
 const VERIFIER_PURPOSE: &[u8] = b"holdfast password verifier v1 of user ";
 const NOBODY_PURPOSE: &[u8] = b"holdfast salt of a user who is not there v1 ";
 const TAG_PURPOSE: &[u8] = b"holdfast cluster tag v1";
+const AUTHORITY_PURPOSES: [&[u8]; 2] = [
+    b"holdfast certificate authority v1, first half",
+    b"holdfast certificate authority v1, second half",
+];
 
 /// Bytes of [`ClusterKey::tag`]: by 48 bits two clusters that share a server differ.
 const TAG_LENGTH: usize = 6;
@@ -147,6 +151,15 @@ impl ClusterKey {
         let mark = self.mark(TAG_PURPOSE);
         let digits = mark.iter().take(TAG_LENGTH);
         digits.map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// Derives the private key of the cluster's certificate authority.
+    pub(crate) fn authority_seed(&self) -> Zeroizing<[u8; 32]> {
+        let mut seed = Zeroizing::new([0; 32]);
+        for (half, purpose) in seed.chunks_exact_mut(16).zip(AUTHORITY_PURPOSES) {
+            half.copy_from_slice(&Zeroizing::new(self.mark(purpose)));
+        }
+        seed
     }
 
     /// Sixteen bytes that only this key makes of a purpose.

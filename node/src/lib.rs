@@ -4,8 +4,10 @@ mod cluster_key;
 mod logging;
 mod password;
 mod supervisor;
+mod tls;
 
 pub use cluster_key::ClusterKey;
 pub use logging::{LogFormat, init_logging};
 pub use password::verifier_of;
 pub use supervisor::{Backoff, Busy, Supervised, supervise};
+pub use tls::{NODE_USER, Tls, TlsOptions};

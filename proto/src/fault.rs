@@ -39,13 +39,16 @@ pub fn status_to_fault(status: &Status, call: CallKind) -> Fault {
     {
         return wire_to_fault(wire);
     }
+    if let Some(fault) = handshake_fault(status) {
+        return fault.clone();
+    }
     let code = match status.code() {
         Code::InvalidArgument | Code::OutOfRange => ErrorCode::InvalidArgument,
         Code::NotFound => ErrorCode::NotFound,
         Code::AlreadyExists => ErrorCode::AlreadyExists,
-        Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
-            ErrorCode::FailedPrecondition
-        }
+        Code::FailedPrecondition => ErrorCode::FailedPrecondition,
+        Code::Unauthenticated => ErrorCode::Unauthenticated,
+        Code::PermissionDenied => ErrorCode::PermissionDenied,
         Code::ResourceExhausted => ErrorCode::ResourceExhausted,
         Code::Unimplemented => ErrorCode::Unsupported,
         Code::DataLoss => ErrorCode::Corrupted,
@@ -77,6 +80,17 @@ pub fn wire_to_fault(wire: v1::Fault) -> Fault {
     } else {
         fault.hint(wire.hint)
     }
+}
+
+/// Returns the reason that the network gave for refusing a connection, if it gave one.
+fn handshake_fault(status: &Status) -> Option<&Fault> {
+    let first = std::error::Error::source(status);
+    std::iter::successors(first, |error| error.source()).find_map(|error| {
+        error
+            .downcast_ref::<std::io::Error>()?
+            .get_ref()?
+            .downcast_ref()
+    })
 }
 
 fn lost(call: CallKind, otherwise: ErrorCode) -> ErrorCode {
@@ -125,6 +139,8 @@ fn grpc_code(code: ErrorCode) -> Code {
         ErrorCode::Cancelled => Code::Cancelled,
         ErrorCode::DeadlineExceeded => Code::DeadlineExceeded,
         ErrorCode::Unsupported => Code::Unimplemented,
+        ErrorCode::Unauthenticated => Code::Unauthenticated,
+        ErrorCode::PermissionDenied => Code::PermissionDenied,
         // `ErrorCode` may grow: a code that this table does not know yet is a defect, and travels in the details.
         _ => Code::Internal,
     }

@@ -3,6 +3,7 @@
 
 mod convert;
 mod fault;
+mod peer;
 mod secrets;
 mod transport;
 
@@ -12,6 +13,7 @@ pub use convert::{
     planned_to_wire, sealed_to_wire, to_json, wire_to_sealed,
 };
 pub use fault::{CallKind, fault_to_status, fault_to_wire, status_to_fault, wire_to_fault};
+pub use peer::{NodesOnly, Peer};
 pub use transport::{ChannelOptions, IncomingSocket, channel, incoming};
 
 /// The messages and services of `proto/holdfast/v1/*.proto`.

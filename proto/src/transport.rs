@@ -13,6 +13,8 @@ use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Uri};
 
+use crate::Peer;
+
 /// Connections that a server has open at once, or fewer if the listener cannot take as many. More wait in the system's backlog until
 /// one ends.
 const MAX_CONNECTIONS: usize = 8192;
@@ -57,7 +59,6 @@ pub fn channel(
     options: ChannelOptions,
 ) -> Result<Channel, tonic::transport::Error> {
     let mut endpoint = Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(options.connect_timeout)
         .http2_keep_alive_interval(options.keep_alive_interval)
         .keep_alive_timeout(options.keep_alive_timeout)
         .keep_alive_while_idle(true);
@@ -70,12 +71,13 @@ pub fn channel(
             let net = Arc::clone(&net);
             async move {
                 let address = uri.authority().map(ToString::to_string).unwrap_or_default();
-                let connection = tokio::time::timeout(timeout, net.connect(&address))
-                    .await
-                    .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+                let connection = net.connect_within(&address, timeout).await?;
                 Ok::<_, io::Error>(hyper_util::rt::TokioIo::new(IncomingSocket {
                     socket: connection.socket,
-                    peer: connection.peer,
+                    peer: Peer {
+                        address: connection.peer,
+                        identity: connection.identity,
+                    },
                     preface: None,
                     _open: None,
                 }))
@@ -96,7 +98,10 @@ pub fn incoming(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<In
         let connection = accept(listener.as_mut()).await;
         let socket = IncomingSocket {
             socket: connection.socket,
-            peer: connection.peer,
+            peer: Peer {
+                address: connection.peer,
+                identity: connection.identity,
+            },
             preface: Some(Preface {
                 missing: PREFACE_LENGTH,
                 until: Box::pin(tokio::time::sleep(PREFACE_TIMEOUT)),
@@ -128,7 +133,7 @@ struct Preface {
 /// A socket as tonic wants it.
 pub struct IncomingSocket {
     socket: Box<dyn Socket>,
-    peer: String,
+    peer: Peer,
     /// On a server, until the client has introduced itself.
     preface: Option<Preface>,
     /// On a server: counts among the open connections.
@@ -144,8 +149,8 @@ impl std::fmt::Debug for IncomingSocket {
 }
 
 impl Connected for IncomingSocket {
-    type ConnectInfo = String;
-    fn connect_info(&self) -> String {
+    type ConnectInfo = Peer;
+    fn connect_info(&self) -> Peer {
         self.peer.clone()
     }
 }

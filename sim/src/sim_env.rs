@@ -4,22 +4,37 @@ mod clock;
 mod compute;
 mod entropy;
 mod net;
+mod traced;
 
 pub(crate) use clock::{SimClock, Skew};
 pub(crate) use compute::{Lag, SimCompute};
 pub(crate) use entropy::SeededEntropy;
-pub(crate) use net::SimNet;
 
-use holdfast_env::{Disk, Env};
+use holdfast_env::{Disk, Env, PlaintextPolicy};
+use holdfast_node::{ClusterKey, Tls};
+use net::SimNet;
 use std::sync::Arc;
+use traced::Traced;
 
 /// One life of one host: the outside as it sees it from its start to its crash.
-pub(crate) fn env(host: &str, seed: u64, skew: &Skew, lag: &Lag, disk: Arc<dyn Disk>) -> Env {
-    Env {
+pub(crate) fn env(
+    host: &str,
+    seed: u64,
+    skew: &Skew,
+    lag: &Lag,
+    disk: Arc<dyn Disk>,
+    key: &ClusterKey,
+) -> Env {
+    let env = Env {
         clock: Arc::new(SimClock::new(skew.clone())),
         entropy: Arc::new(SeededEntropy::new(seed)),
         net: Arc::new(SimNet::new(host)),
         disk,
         compute: Arc::new(SimCompute::new(lag.clone())),
-    }
+    };
+    let net = Arc::new(Traced {
+        host: host.to_owned(),
+        inner: Tls::of_key(&env, key).net(PlaintextPolicy::refused()),
+    });
+    Env { net, ..env }
 }

@@ -171,8 +171,9 @@ impl World<'_> {
                 rng.next_u64(),
                 &sim_store,
                 config.mutant,
+                &key,
             );
-            watched.push(coordinators::start(&mut sim, node, &host, &key, &steps));
+            watched.push(coordinators::start(&mut sim, node, &host, &steps));
             hosts.insert(coordinator(node), host);
         }
         for region in config.regions.iter().copied() {
@@ -186,6 +187,7 @@ impl World<'_> {
                     rng.next_u64(),
                     &sim_store,
                     config.mutant,
+                    &key,
                 );
                 members::start(&mut sim, &host, &member_address(source, region));
                 hosts.insert(member(source, region), host);
@@ -196,10 +198,11 @@ impl World<'_> {
                     rng.next_u64(),
                     &sim_store,
                     config.mutant,
+                    &key,
                 );
                 let place = (region, zone);
                 let nodes = config.coordinators + config.spares;
-                workers::start(&mut sim, place, &host, &key, nodes, &servers);
+                workers::start(&mut sim, place, &host, nodes, &servers);
                 hosts.insert(worker(region, zone), host);
             }
         }
@@ -219,18 +222,19 @@ impl World<'_> {
             triggers: PastTriggers::default(),
             leaderless: None,
         };
-        world.start_clients();
+        world.start_clients(key);
         world.start_workloads();
         world
     }
 
     /// The clients: the user with the script, and a teller at each member.
-    fn start_clients(&mut self) {
+    fn start_clients(&mut self, key: ClusterKey) {
         let host = Host::new(
             USER,
             self.rng.next_u64(),
             &self.sim_store,
             self.config.mutant,
+            &key,
         );
         let (control, progress) = (host.clone(), self.progress.clone());
         let (config, sim_store) = (self.config.clone(), self.sim_store.clone());
@@ -258,6 +262,7 @@ impl World<'_> {
                 self.rng.next_u64(),
                 &self.sim_store,
                 self.config.mutant,
+                &key,
             );
             let (control, progress) = (host.clone(), self.progress.clone());
             let config = self.config.clone();
@@ -477,5 +482,12 @@ fn outside(host: &Host) -> holdfast_env::Env {
         Some(Mutant::LyingDisk) => Arc::new(LyingDisk(host.disk())),
         _ => Arc::new(host.disk()),
     };
-    sim_env::env(host.name(), host.seed(), host.skew(), host.lag(), disk)
+    sim_env::env(
+        host.name(),
+        host.seed(),
+        host.skew(),
+        host.lag(),
+        disk,
+        host.key(),
+    )
 }

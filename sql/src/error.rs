@@ -18,6 +18,7 @@ pub(crate) mod state {
     pub(crate) const INVALID_PASSWORD: SqlState = "28P01";
     pub(crate) const INVALID_CURSOR_NAME: SqlState = "34000";
     pub(crate) const UNKNOWN_OUTCOME: SqlState = "40003";
+    pub(crate) const INSUFFICIENT_PRIVILEGE: SqlState = "42501";
     pub(crate) const SYNTAX_ERROR: SqlState = "42601";
     pub(crate) const UNDEFINED_COLUMN: SqlState = "42703";
     pub(crate) const UNDEFINED_FUNCTION: SqlState = "42883";
@@ -155,6 +156,8 @@ fn state_of(fault: &Fault) -> SqlState {
         ErrorCode::ResourceExhausted => state::INSUFFICIENT_RESOURCES,
         ErrorCode::StorageFull => state::DISK_FULL,
         ErrorCode::Corrupted => state::DATA_CORRUPTED,
+        ErrorCode::Unauthenticated => state::INVALID_AUTHORIZATION,
+        ErrorCode::PermissionDenied => state::INSUFFICIENT_PRIVILEGE,
         ErrorCode::Cancelled => state::QUERY_CANCELED,
         ErrorCode::Unsupported => state::FEATURE_NOT_SUPPORTED,
         // `ErrorCode` may grow: one that this table does not know is a defect.

@@ -163,12 +163,13 @@ async fn a_coordinator_with_another_key_file_is_refused_and_ends() {
         (fault.code == ErrorCode::WrongCluster).then_some(fault)
     })
     .await;
-    assert!(fault.message.contains("other.key"), "{fault}");
-    let stranger = &mut cluster.coordinators[1];
-    assert_eq!(stranger.wait(ENDS), 4, "{}", stranger.log_tail());
-    for word in ["other.key", "--key-file", "cannot join cluster"] {
-        assert!(stranger.log().contains(word), "{}", stranger.log_tail());
-    }
+    assert!(fault.message.contains("cluster.key"), "{fault}");
+    // The newcomer keeps waiting: a stranger's handshake must not be able to end a process.
+    let stranger = &cluster.coordinators[1];
+    eventually("the newcomer names its key file", || async {
+        stranger.log().contains("other.key").then_some(())
+    })
+    .await;
     // A member that comes back with another key does not even start.
     let first = &mut cluster.coordinators[0];
     first.terminate(ENDS);

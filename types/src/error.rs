@@ -47,6 +47,10 @@ pub enum ErrorCode {
     Unsupported,
     /// A defect of Holdfast.
     Internal,
+    /// The caller has not proved who it is.
+    Unauthenticated,
+    /// The caller is known, but lacks the right to do this.
+    PermissionDenied,
 }
 
 impl ErrorCode {
@@ -72,7 +76,9 @@ impl ErrorCode {
             | Self::StaleEpoch
             | Self::Cancelled
             | Self::Unsupported
-            | Self::Internal => false,
+            | Self::Internal
+            | Self::Unauthenticated
+            | Self::PermissionDenied => false,
         }
     }
 
@@ -99,6 +105,8 @@ impl ErrorCode {
             Self::DeadlineExceeded => "deadline-exceeded",
             Self::Unsupported => "unsupported",
             Self::Internal => "internal",
+            Self::Unauthenticated => "unauthenticated",
+            Self::PermissionDenied => "permission-denied",
         }
     }
 
@@ -112,7 +120,7 @@ impl ErrorCode {
     }
 
     /// Every code, for tables and tests.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         Self::InvalidArgument,
         Self::NotFound,
         Self::AlreadyExists,
@@ -132,6 +140,8 @@ impl ErrorCode {
         Self::DeadlineExceeded,
         Self::Unsupported,
         Self::Internal,
+        Self::Unauthenticated,
+        Self::PermissionDenied,
     ];
 }
 

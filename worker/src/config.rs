@@ -1,5 +1,6 @@
 //! What a worker is told at its start.
 
+use holdfast_env::PlaintextPolicy;
 use holdfast_node::ClusterKey;
 use holdfast_types::{ClusterId, ErrorCode, Fault, Locality, WorkerId};
 
@@ -21,6 +22,9 @@ pub struct WorkerConfig {
     pub cluster: Option<ClusterId>,
     /// The cluster's key.
     pub cluster_key: ClusterKey,
+    /// Whether coordinators without TLS are used. Share it with the environment's network: the
+    /// worker refuses plaintext as soon as a leader reports that all coordinators have TLS.
+    pub plaintext: PlaintextPolicy,
 }
 
 impl WorkerConfig {
@@ -34,6 +38,7 @@ impl WorkerConfig {
             coordinators,
             cluster: None,
             cluster_key,
+            plaintext: PlaintextPolicy::refused(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Every kind of source that this binary serves.
 
-use holdfast_env::Env;
+use holdfast_env::{Env, Net};
 use holdfast_mvcc::MvccFactory;
 use holdfast_node::ClusterKey;
 use holdfast_postgres::dsn::Secret;
@@ -22,12 +22,13 @@ impl Sources {
     /// `tools` first.
     pub(super) fn new(
         env: &Env,
+        members: Arc<dyn Net>,
         key: ClusterKey,
         directory: String,
         tools: Option<String>,
     ) -> Self {
         Self {
-            mvcc: MvccFactory::new(Arc::clone(&env.net)),
+            mvcc: MvccFactory::new(members),
             postgres: PostgresFactory::new(env.clone(), key.tag(), directory, tools),
             key,
         }

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use holdfast_client::ControlApi;
-use holdfast_proto::{CallKind, fault_to_status};
+use holdfast_proto::{CallKind, Peer, fault_to_status};
 use holdfast_types::{ErrorCode, Fault};
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,8 +75,7 @@ impl RequestLimiter {
         let span = match kind {
             // Lines about a change tell who asked for it.
             CallKind::Mutation => {
-                let peer = request.extensions().get::<String>();
-                tracing::info_span!("request", by = %peer.map_or("", String::as_str))
+                tracing::info_span!("request", by = %Peer::of(&request).address)
             }
             CallKind::Repeatable => tracing::Span::none(),
         };

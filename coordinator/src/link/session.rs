@@ -138,6 +138,7 @@ fn welcome(core: &Core, announced: &WorkerHello) -> Down {
             .map(|lease| v1::HeldLease::from(*lease))
             .collect(),
         coordinators: core.replica.addresses(),
+        tls_only: !core.config.plaintext.is_allowed(),
     })
 }
 

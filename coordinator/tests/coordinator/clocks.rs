@@ -34,7 +34,7 @@ impl Clock for Jumping {
 
 /// A scene whose coordinator has a clock that jumps.
 async fn start() -> (Scene, Arc<Jumping>) {
-    let real = Env::system();
+    let real = crate::scene::node_env();
     let clock = Arc::new(Jumping {
         clock: Arc::clone(&real.clock),
         wrong_by: AtomicI64::new(0),

@@ -5,7 +5,6 @@ use holdfast_client::ControlApi;
 use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_collection::{CollectionUri, StoreProvider, SystemStores};
 use holdfast_coordinator::Coordinator;
-use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
 use object_store::ObjectStore;
 use std::sync::Arc;
@@ -48,7 +47,7 @@ impl StoreProvider for Faulty {
 #[test]
 fn a_store_that_refuses_is_shown_and_tried_again() {
     play(async {
-        let env = Env::system();
+        let env = crate::scene::node_env();
         let plan = Arc::new(NoManifests::default());
         let stores = Arc::new(Faulty {
             inner: SystemStores::new(Arc::clone(&env.disk)),

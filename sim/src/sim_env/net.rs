@@ -1,15 +1,9 @@
-//! Sockets over the simulated network. Every write is an event of the trace when the trace is echoed: the bytes on the wire are the
-//! finest proof that two runs are the same.
+//! Sockets over the simulated network.
 
 use async_trait::async_trait;
 use holdfast_env::{Connection, Listener, Net};
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::{TcpListener, TcpStream};
-
-use crate::trace;
 
 /// The network as one host sees it. Addresses are `host:port`, with the names of simulated hosts.
 #[derive(Debug)]
@@ -42,7 +36,7 @@ fn split(address: &str) -> io::Result<(&str, u16)> {
 impl Net for SimNet {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
         let stream = TcpStream::connect(split(address)?).await?;
-        Ok(self.connection(stream, address.to_owned()))
+        Ok(Connection::new(Box::new(stream), address.to_owned()))
     }
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
@@ -52,28 +46,13 @@ impl Net for SimNet {
         Ok(Box::new(SimListener {
             listener,
             address: format!("{}:{port}", self.host),
-            net: Self::new(&self.host),
         }))
-    }
-}
-
-impl SimNet {
-    fn connection(&self, stream: TcpStream, peer: String) -> Connection {
-        Connection {
-            socket: Box::new(TracedSocket {
-                stream,
-                host: self.host.clone(),
-                peer: peer.clone(),
-            }),
-            peer,
-        }
     }
 }
 
 struct SimListener {
     listener: TcpListener,
     address: String,
-    net: SimNet,
 }
 
 impl std::fmt::Debug for SimListener {
@@ -93,70 +72,32 @@ impl Listener for SimListener {
     async fn accept(&mut self) -> io::Result<Connection> {
         let (stream, peer) = self.listener.accept().await?;
         let name = turmoil::reverse_lookup(peer.ip()).unwrap_or_else(|| peer.ip().to_string());
-        Ok(self
-            .net
-            .connection(stream, format!("{name}:{}", peer.port())))
-    }
-}
-
-struct TracedSocket {
-    stream: TcpStream,
-    host: String,
-    peer: String,
-}
-
-impl AsyncRead for TracedSocket {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for TracedSocket {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = ready!(Pin::new(&mut self.stream).poll_write(context, bytes));
-        if let Ok(count) = written
-            && trace::is_echoed()
-        {
-            trace::event(
-                &self.host,
-                format_args!(
-                    "sent {count} bytes {:016x} to {}",
-                    trace::fingerprint(&bytes[..count]),
-                    self.peer
-                ),
-            );
-        }
-        Poll::Ready(written)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        Ok(Connection::new(
+            Box::new(stream),
+            format!("{name}:{}", peer.port()),
+        ))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::sim_env::{Lag, Skew, env};
-    use holdfast_env::MemoryDisk;
+    use holdfast_env::{Env, MemoryDisk};
+    use holdfast_node::ClusterKey;
     use holdfast_proto::{ChannelOptions, channel, incoming};
     use std::cell::Cell;
     use std::rc::Rc;
     use std::sync::Arc;
     use std::time::Duration;
     use tonic_health::pb::health_client::HealthClient;
+
+    fn host_env(host: &str) -> Env {
+        let (disk, key) = (
+            Arc::new(MemoryDisk::new()),
+            ClusterKey::from_bytes(&[1; 32]),
+        );
+        env(host, 1, &Skew::default(), &Lag::default(), disk, &key)
+    }
 
     /// The real HTTP/2 stack over simulated sockets: a partition breaks calls within their deadlines, and after it they go on.
     #[test]
@@ -168,7 +109,7 @@ mod tests {
             .build();
         sim.host("server", || async {
             let (_, service) = tonic_health::server::health_reporter();
-            let listener = SimNet::new("server").listen("server:1").await?;
+            let listener = host_env("server").net.listen("server:1").await?;
             tonic::transport::Server::builder()
                 .add_service(service)
                 .serve_with_incoming(incoming(listener))
@@ -178,8 +119,7 @@ mod tests {
         let answers = Rc::new(Cell::new((0, 0)));
         let seen = Rc::clone(&answers);
         sim.client("user", async move {
-            let disk = Arc::new(MemoryDisk::new());
-            let env = env("user", 1, &Skew::default(), &Lag::default(), disk);
+            let env = host_env("user");
             let channel = channel(Arc::clone(&env.net), "server:1", ChannelOptions::default())?;
             let mut client = HealthClient::new(channel);
             while env.clock.monotonic() < Duration::from_secs(60) {

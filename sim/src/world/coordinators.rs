@@ -90,11 +90,10 @@ pub(super) fn start(
     sim: &mut Sim<'_>,
     node: u64,
     host: &Host,
-    key: &ClusterKey,
     steps: &StepChecker,
 ) -> CoordinatorHost {
     let slot = Rc::new(RefCell::new(None));
-    let config = config(node, key, steps);
+    let config = config(node, host.key(), steps);
     let (control, filled) = (host.clone(), Rc::clone(&slot));
     sim.host(host.name(), move || {
         let (control, filled, config) = (control.clone(), Rc::clone(&filled), config.clone());

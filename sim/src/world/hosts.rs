@@ -1,6 +1,7 @@
 //! What the driver keeps of a host across its lives.
 
 use holdfast_env::{Env, MemoryDisk};
+use holdfast_node::ClusterKey;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ struct HostState {
     stores: RefCell<Arc<HostStores>>,
     sim_store: SimStore,
     mutant: Option<Mutant>,
+    key: ClusterKey,
 }
 
 /// A host, whatever runs on it. Clones share it.
@@ -31,7 +33,13 @@ pub(super) struct Host(Rc<HostState>);
 
 impl Host {
     /// A host with an empty disk.
-    pub(super) fn new(name: &str, seed: u64, sim_store: &SimStore, mutant: Option<Mutant>) -> Self {
+    pub(super) fn new(
+        name: &str,
+        seed: u64,
+        sim_store: &SimStore,
+        mutant: Option<Mutant>,
+        key: &ClusterKey,
+    ) -> Self {
         Self(Rc::new(HostState {
             name: name.to_owned(),
             seed,
@@ -42,7 +50,13 @@ impl Host {
             stores: RefCell::new(sim_store.provider(name)),
             sim_store: sim_store.clone(),
             mutant,
+            key: key.clone(),
         }))
+    }
+
+    /// The cluster key in its key file.
+    pub(super) fn key(&self) -> &ClusterKey {
+        &self.0.key
     }
 
     /// Its name.

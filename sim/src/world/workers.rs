@@ -1,6 +1,5 @@
 //! Workers, two in each region.
 
-use holdfast_node::ClusterKey;
 use holdfast_worker::{Worker, WorkerConfig};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +22,11 @@ pub(super) fn start(
     sim: &mut Sim<'_>,
     (region, zone): (&str, &str),
     host: &Host,
-    key: &ClusterKey,
     coordinators: u64,
     servers: &BTreeMap<String, ModelServer>,
 ) {
     let id = host.name().parse().expect("a host's name is a worker's");
-    let mut config = WorkerConfig::new(id, coordinator_addresses(coordinators), key.clone());
+    let mut config = WorkerConfig::new(id, coordinator_addresses(coordinators), host.key().clone());
     config.locality = locality(&format!("region={region},zone={zone}"));
     config.slots = SLOTS;
     let (control, servers) = (host.clone(), servers.clone());

@@ -1,7 +1,7 @@
 //! Serving a store on an address of its own.
 
-use holdfast_env::Env;
-use holdfast_proto::incoming;
+use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_proto::{NodesOnly, incoming};
 use holdfast_types::{ErrorCode, Fault};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -43,9 +43,16 @@ pub struct ServeHandle {
 
 /// Serves a store on an address (`host:port`, port 0 takes a free one), and collects its garbage from time to time.
 ///
+/// It serves the processes of the cluster, and everybody without TLS if `plaintext` allows it.
+///
 /// # Errors
 /// The address cannot be listened on.
-pub async fn serve(env: &Env, listen: &str, store: MvccStore) -> Result<ServeHandle, Fault> {
+pub async fn serve(
+    env: &Env,
+    listen: &str,
+    store: MvccStore,
+    plaintext: PlaintextPolicy,
+) -> Result<ServeHandle, Fault> {
     let listener = env.net.listen(listen).await.map_err(|error| {
         Fault::new(
             ErrorCode::Unavailable,
@@ -62,7 +69,7 @@ pub async fn serve(env: &Env, listen: &str, store: MvccStore) -> Result<ServeHan
         .max_concurrent_streams(MAX_CALLS_PER_CONNECTION)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .add_service(service(store.clone()));
+        .add_service(NodesOnly::new(plaintext, env.clock.clone()).guard(service(store.clone())));
     let server = tokio::spawn(async move {
         let signal = async move {
             // An error means that the handle is gone, and then this task is as well.

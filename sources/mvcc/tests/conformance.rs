@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdfast_env::{Env, MemoryDisk};
+use holdfast_env::{Env, MemoryDisk, PlaintextPolicy};
 use holdfast_mvcc::{
     LocalMember, Mutation, MvccFactory, MvccStore, ServeHandle, StoreOptions, serve,
 };
@@ -110,9 +110,14 @@ struct OverTheNetwork {
 impl Fixture for OverTheNetwork {
     async fn fresh(&mut self) -> (Arc<dyn Source>, Arc<dyn Application>) {
         let store = self.disk.store().await;
-        let served = serve(&Env::system(), "127.0.0.1:0", store.clone())
-            .await
-            .expect("serve");
+        let served = serve(
+            &Env::system(),
+            "127.0.0.1:0",
+            store.clone(),
+            PlaintextPolicy::allowed(),
+        )
+        .await
+        .expect("serve");
         let record = MemberRecord {
             name: MemberName::new("m1").expect("a name"),
             locality: Locality::default(),

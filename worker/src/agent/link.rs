@@ -1,6 +1,7 @@
 //! Keeps one stream to the leader, whoever that is.
 
 use actix::Addr;
+use holdfast_env::LogLimit;
 use holdfast_proto::v1::leader_message::Body;
 use holdfast_proto::v1::worker_link_client::WorkerLinkClient;
 use holdfast_proto::{
@@ -41,6 +42,7 @@ pub(super) struct LeaderLink {
     agent: Addr<Agent>,
     finder: LeaderFinder,
     sessions: u64,
+    refusals: LogLimit,
 }
 
 impl LeaderLink {
@@ -54,6 +56,7 @@ impl LeaderLink {
             agent,
             finder,
             sessions: 0,
+            refusals: LogLimit::default(),
         }
     }
 
@@ -68,6 +71,11 @@ impl LeaderLink {
                 NextTry::Address(address) => address,
             };
             match self.session(&address).await {
+                LinkEnd::Unreachable(fault) if is_refusal(&fault) => {
+                    if let Some(times) = self.refusals.count(self.shared.env.clock.monotonic()) {
+                        warn!(%address, %fault, hint = fault.hint, times, "cannot connect");
+                    }
+                }
                 LinkEnd::Unreachable(fault) => debug!(%address, %fault, "no leader here"),
                 LinkEnd::NotLeader(answer) => {
                     self.finder.redirected(&answer.leader, &answer.coordinators);
@@ -102,6 +110,10 @@ impl LeaderLink {
         }
         let mut inbound = match self.open(address, queue).await {
             Ok(inbound) => inbound,
+            // The worker was started with the wrong key. Later, it would be the coordinator.
+            Err(fault) if fault.code == ErrorCode::WrongCluster && self.sessions == 0 => {
+                return LinkEnd::Dismissed(fault);
+            }
             Err(fault) => return LinkEnd::Unreachable(fault),
         };
         let first = tokio::time::timeout(WELCOME_DEADLINE, receive(&mut inbound)).await;
@@ -112,6 +124,9 @@ impl LeaderLink {
             Ok(_) => return LinkEnd::Unreachable(broken("the first answer is not a Welcome")),
             Err(fault) => return LinkEnd::Unreachable(fault),
         };
+        if welcome.tls_only {
+            self.shared.config.plaintext.refuse();
+        }
         self.finder.welcomed(&welcome.coordinators);
         self.sessions += 1;
         info!(leader = address, "found the leader");
@@ -209,6 +224,14 @@ fn reason(dismissed: v1::Dismissed) -> Fault {
             )
         },
         wire_to_fault,
+    )
+}
+
+/// Whether one side did not accept the other's certificate. Waiting rarely ends that.
+fn is_refusal(fault: &Fault) -> bool {
+    matches!(
+        fault.code,
+        ErrorCode::Unauthenticated | ErrorCode::WrongCluster
     )
 }
 

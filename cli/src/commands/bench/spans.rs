@@ -4,7 +4,8 @@
 
 use hdrhistogram::Histogram;
 use holdfast_client::ControlApi;
-use holdfast_node::ClusterKey;
+use holdfast_env::PlaintextPolicy;
+use holdfast_node::{ClusterKey, Tls};
 use holdfast_types::{ByteCount, ErrorCode, Fault};
 use serde::Serialize;
 use std::cell::{Cell, RefCell};
@@ -76,9 +77,10 @@ pub(super) async fn run(
         .as_ref()
         .map_or(cluster.directory(), |objects| objects.path())
         .join("backups");
+    let key = ClusterKey::read(context.env.disk.as_ref(), cluster.key_file())?;
     let fakes = Rc::new(FakeWorkerContext {
-        env: context.env.clone(),
-        key: ClusterKey::read(context.env.disk.as_ref(), cluster.key_file())?,
+        env: Tls::of_key(&context.env, &key).env(PlaintextPolicy::refused()),
+        key,
         spans: plan.spans.div_ceil(MEMBERS),
         slots: plan.slots,
         collection,

@@ -15,8 +15,8 @@ use holdfast_collection::{StoreProvider, SystemStores};
 use holdfast_coordinator::{
     Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, ViolationHook,
 };
-use holdfast_env::Env;
-use holdfast_node::ClusterKey;
+use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_node::{ClusterKey, Tls};
 use holdfast_proto::v1;
 use holdfast_raft::RaftConfig;
 use holdfast_types::NodeId;
@@ -39,6 +39,11 @@ pub(crate) struct Scene {
 
 pub(crate) fn cluster_key() -> ClusterKey {
     ClusterKey::from_bytes(&[7; 32])
+}
+
+/// The environment of a process that has the cluster key.
+pub(crate) fn node_env() -> Env {
+    Tls::of_key(&Env::system(), &cluster_key()).env(PlaintextPolicy::refused())
 }
 
 pub(crate) fn config(directory: &Path, node: u64) -> CoordinatorConfig {
@@ -79,7 +84,7 @@ impl Scene {
     /// The same with these stores.
     pub(crate) async fn start_with(localities: &[&str], stores: Arc<dyn StoreProvider>) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let env = Env::system();
+        let env = node_env();
         let mut config = config(directory.path(), 1);
         config.bootstrap = Bootstrap::Init(Vec::new());
         let handle = Coordinator::start(config, env.clone(), Arc::clone(&stores))

@@ -19,7 +19,7 @@ pub(crate) struct Trio {
 impl Trio {
     /// Starts three nodes and founds a cluster of them.
     pub(crate) async fn start() -> Self {
-        let env = Env::system();
+        let env = super::node_env();
         let mut trio = Self {
             stores: Arc::new(SystemStores::new(Arc::clone(&env.disk))),
             env,

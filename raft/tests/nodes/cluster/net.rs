@@ -75,7 +75,7 @@ fn wrap(connection: Connection, cut: &Arc<AtomicBool>) -> Connection {
             cut: Arc::clone(cut),
             broken: false,
         }),
-        peer: connection.peer,
+        ..connection
     }
 }
 

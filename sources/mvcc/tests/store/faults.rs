@@ -3,7 +3,7 @@
 use crate::model::world;
 use bytes::Bytes;
 use futures::StreamExt;
-use holdfast_env::{Env, MemoryDisk};
+use holdfast_env::{Env, MemoryDisk, PlaintextPolicy};
 use holdfast_mvcc::{MAX_ROW_LENGTH, Mutation, MvccClient, MvccStore, StoreOptions, serve};
 use holdfast_proto::v1::mvcc_member_client::MvccMemberClient;
 use holdfast_proto::{CallKind, ChannelOptions, channel, status_to_fault, v1};
@@ -382,9 +382,14 @@ async fn concurrent_transactions_share_syncs_and_are_all_there() {
 async fn a_member_that_is_gone_is_unavailable_by_name() {
     let env = Env::system();
     let store = with_table(in_memory(MemoryDisk::new()), small()).await;
-    let served = serve(&env, "127.0.0.1:0", store.clone())
-        .await
-        .expect("serve");
+    let served = serve(
+        &env,
+        "127.0.0.1:0",
+        store.clone(),
+        PlaintextPolicy::allowed(),
+    )
+    .await
+    .expect("serve");
     let client = MvccClient::new(env.net.clone(), served.address()).expect("client");
     let put = || vec![Mutation::put(table(), number(1), "v")];
     client.ping().await.expect("ping");
@@ -394,7 +399,13 @@ async fn a_member_that_is_gone_is_unavailable_by_name() {
     let status = client.status().await.expect("status");
     assert_eq!(status.relations[0].count.rows_read.0, 1);
     assert_eq!(status.relations[0].count.rows_written.0, 1);
-    let taken = serve(&env, served.address(), store.clone()).await;
+    let taken = serve(
+        &env,
+        served.address(),
+        store.clone(),
+        PlaintextPolicy::allowed(),
+    )
+    .await;
     assert_eq!(taken.expect_err("taken").code, ErrorCode::Unavailable);
 
     let address = served.address().to_owned();
@@ -409,7 +420,9 @@ async fn a_member_that_is_gone_is_unavailable_by_name() {
         "{fault}"
     );
     // It comes back, and the same client finds it.
-    let served = serve(&env, &address, store).await.expect("serve again");
+    let served = serve(&env, &address, store, PlaintextPolicy::allowed())
+        .await
+        .expect("serve again");
     client.ping().await.expect("the member is back");
     served.shutdown().await;
 }
@@ -418,7 +431,9 @@ async fn a_member_that_is_gone_is_unavailable_by_name() {
 async fn messages_that_make_no_sense_are_refused() {
     let env = Env::system();
     let store = with_table(in_memory(MemoryDisk::new()), small()).await;
-    let served = serve(&env, "127.0.0.1:0", store).await.expect("serve");
+    let served = serve(&env, "127.0.0.1:0", store, PlaintextPolicy::allowed())
+        .await
+        .expect("serve");
     let channel = channel(env.net.clone(), served.address(), ChannelOptions::default());
     let channel = channel.expect("a channel");
     let mut member = MvccMemberClient::new(channel.clone());

@@ -1,0 +1,63 @@
+//! Ends the plaintext traffic that a rolling upgrade from release 0.1.0 needs.
+//!
+//! That release has no TLS. A coordinator therefore talks to other processes without it until the
+//! ledger shows that none of them runs that release. From then on it refuses, also after a restart.
+
+use holdfast_env::Env;
+use holdfast_ledger::Ledger;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::config::CoordinatorConfig;
+use crate::core::Core;
+
+/// The release without TLS, as its workers report it.
+const RELEASE_WITHOUT_TLS: &str = "0.1.0";
+/// The lowest command level of a coordinator with TLS.
+const LEVEL_WITH_TLS: u32 = 1;
+/// The time between two checks of the ledger.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// A file that records the end of plaintext. After a restart, the ledger shows it only once the
+/// log is applied again.
+fn marker(config: &CoordinatorConfig) -> String {
+    format!("{}/tls-only", config.raft.data_dir)
+}
+
+/// Refuses plaintext if this node did so before its restart.
+pub(crate) async fn recall(config: &CoordinatorConfig, env: &Env) {
+    let (disk, path) = (Arc::clone(&env.disk), marker(config));
+    // A directory that cannot be read stops the start anyway.
+    if env
+        .blocking(move || disk.exists(&path))
+        .await
+        .unwrap_or(true)
+    {
+        config.plaintext.refuse();
+    }
+}
+
+/// Waits until every process has TLS, and then refuses plaintext.
+pub(crate) async fn end_after_upgrade(core: Arc<Core>) {
+    while !core.replica.read(all_have_tls) {
+        let pause = tokio::time::sleep(CHECK_EVERY);
+        if core.closing.run_until_cancelled(pause).await.is_none() {
+            return;
+        }
+    }
+    core.config.plaintext.refuse();
+    let (disk, path) = (Arc::clone(&core.env.disk), marker(&core.config));
+    let writing = core.env.blocking(move || match disk.exists(&path)? {
+        true => Ok(()),
+        false => disk.write_atomically(&path, b""),
+    });
+    if let Err(error) = writing.await {
+        tracing::warn!(%error, "cannot record that the cluster requires TLS");
+    }
+}
+
+/// Missing workers count too: they may come back with the release that they had.
+fn all_have_tls(ledger: &Ledger) -> bool {
+    ledger.command_level() >= LEVEL_WITH_TLS
+        && (ledger.workers()).all(|worker| worker.version != RELEASE_WITHOUT_TLS)
+}

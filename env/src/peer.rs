@@ -1,0 +1,67 @@
+//! Who is at the other end of a connection, and whether it may go without TLS.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// What the other end of a connection has proved about itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Identity {
+    /// Nothing: the connection is not encrypted.
+    Plaintext,
+    /// Nothing: the connection is encrypted, but the peer showed no certificate.
+    Anonymous,
+    /// It is a process of the cluster, or holds the cluster key.
+    Node,
+    /// It has the client certificate of this user.
+    User(String),
+}
+
+/// The [`Identity`] of a connection's peer. Clones share it.
+///
+/// A listener returns a connection before its handshake, so that a slow client holds nobody up.
+/// The identity is set before the first byte can be read.
+#[derive(Debug, Clone, Default)]
+pub struct PeerIdentity(Arc<OnceLock<Identity>>);
+
+impl PeerIdentity {
+    /// Returns the identity. It is [`Identity::Plaintext`] unless a handshake has set another.
+    #[must_use]
+    pub fn get(&self) -> &Identity {
+        self.0.get().unwrap_or(&Identity::Plaintext)
+    }
+
+    /// Records the result of the handshake. Only the first call has an effect.
+    pub fn set(&self, identity: Identity) {
+        self.0.get_or_init(|| identity);
+    }
+}
+
+/// Whether processes of the cluster may talk without TLS, as release 0.1.0 does. Clones share the
+/// answer. Once plaintext is refused, it stays refused.
+#[derive(Debug, Clone)]
+pub struct PlaintextPolicy(Arc<AtomicBool>);
+
+impl PlaintextPolicy {
+    /// Allows plaintext until [`PlaintextPolicy::refuse`] is called.
+    #[must_use]
+    pub fn allowed() -> Self {
+        Self(Arc::new(AtomicBool::new(true)))
+    }
+
+    /// Never allows plaintext.
+    #[must_use]
+    pub fn refused() -> Self {
+        Self(Arc::new(AtomicBool::new(false)))
+    }
+
+    /// Whether plaintext is allowed now.
+    #[must_use]
+    pub fn is_allowed(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Refuses plaintext from now on.
+    pub fn refuse(&self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,215 @@
+//! TLS 1.3 for everything that speaks gRPC: coordinators, workers, `mvcc` members and clients.
+//!
+//! Every holder of the cluster key derives the same certificate authority from it, and issues
+//! itself a short-lived certificate in memory. Certificates from files can be used besides.
+//! [`Tls::net`] wraps a [`Net`], so the code above it sees only sockets and the peer's identity.
+
+mod authority;
+mod errors;
+mod files;
+mod net;
+mod settings;
+mod socket;
+
+#[cfg(test)]
+mod tests;
+
+use holdfast_env::{Env, Net, PlaintextPolicy};
+use holdfast_types::{Fault, Timestamp};
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use crate::ClusterKey;
+use files::CertificateFiles;
+use net::TlsNet;
+use settings::Settings;
+
+/// The common name in the certificate of a process of the cluster. Any other names a user.
+pub const NODE_USER: &str = "node";
+
+/// The time between two checks for changed files.
+const RELOAD_EVERY: Duration = Duration::from_secs(2);
+/// The age, in milliseconds, at which a process replaces the certificate that it issued itself.
+const RENEW_AFTER: u64 = 60 * 60 * 1000;
+
+/// Where a process or client takes its certificates and its trusted authorities from.
+#[derive(Debug, Clone, Default)]
+pub struct TlsOptions {
+    /// The cluster key. Its holder is a [`holdfast_env::Identity::Node`].
+    pub key: Option<ClusterKey>,
+    /// A directory with `ca.crt` and certificates, named as CockroachDB names them.
+    pub certs_dir: Option<String>,
+    /// The user whose `client.<user>.crt` in `certs_dir` is shown. `None` takes `node.crt`.
+    pub user: Option<String>,
+    /// A file with further authorities that may sign the certificates of servers.
+    pub ca_file: Option<String>,
+    /// Host names and addresses for the certificate that the process issues itself. Only other
+    /// programs' clients need them. Those of the loopback interface are always included.
+    pub hosts: Vec<String>,
+}
+
+/// The certificates of one process, kept current. Clones share them.
+#[derive(Clone)]
+pub struct Tls(Arc<Shared>);
+
+struct Shared {
+    env: Env,
+    options: TlsOptions,
+    current: Mutex<Current>,
+    /// Increases whenever an authority loses its trust. Older connections then end.
+    generation: AtomicU64,
+}
+
+/// The settings for new connections, and their inputs.
+struct Current {
+    settings: Arc<Settings>,
+    files: CertificateFiles,
+    /// The check value of each cluster key that the settings were derived from.
+    keys: Vec<Vec<u8>>,
+    issued_at: Timestamp,
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls").finish_non_exhaustive()
+    }
+}
+
+impl Tls {
+    /// Reads the files and issues the process's own certificate. Changed files take effect within
+    /// seconds, for as long as a clone or a [`Tls::net`] exists.
+    ///
+    /// # Errors
+    /// A file is missing or unusable, or the options name no authority to trust.
+    pub async fn start(env: &Env, options: TlsOptions) -> Result<Self, Fault> {
+        let files = CertificateFiles::read(env, &options).await?;
+        let has_files = options.certs_dir.is_some() || options.ca_file.is_some();
+        let tls = Self::with_files(env, options, files)?;
+        if has_files {
+            tokio::spawn(reload_files(Arc::downgrade(&tls.0)));
+        }
+        Ok(tls)
+    }
+
+    /// Uses the cluster key alone.
+    #[must_use]
+    pub fn of_key(env: &Env, key: &ClusterKey) -> Self {
+        let options = TlsOptions {
+            key: Some(key.clone()),
+            ..TlsOptions::default()
+        };
+        Self::with_files(env, options, CertificateFiles::default())
+            .expect("every cluster key yields an authority and a certificate")
+    }
+
+    fn with_files(env: &Env, options: TlsOptions, files: CertificateFiles) -> Result<Self, Fault> {
+        Ok(Self(Arc::new(Shared {
+            current: Mutex::new(Current::new(env, &options, files)?),
+            env: env.clone(),
+            options,
+            generation: AtomicU64::new(0),
+        })))
+    }
+
+    /// Returns the network with TLS on top.
+    ///
+    /// Its listeners accept both TLS and plaintext, and record the peer's identity: each service
+    /// decides whom it serves. Its outgoing connections use TLS. They fall back to plaintext only
+    /// if the server does not speak TLS, and only while `plaintext` allows it.
+    #[must_use]
+    pub fn net(&self, plaintext: PlaintextPolicy) -> Arc<dyn Net> {
+        Arc::new(TlsNet::new(self.clone(), plaintext))
+    }
+
+    /// Returns the environment with [`Tls::net`] as its network.
+    #[must_use]
+    pub fn env(&self, plaintext: PlaintextPolicy) -> Env {
+        Env {
+            net: self.net(plaintext),
+            ..self.0.env.clone()
+        }
+    }
+
+    /// Returns the settings for a new connection, and their generation.
+    fn settings(&self) -> (Arc<Settings>, u64) {
+        let shared = &self.0;
+        let mut current = shared.lock();
+        // A clock that was set back also makes the certificate invalid.
+        let age = (shared.env.clock.now().as_millis()).abs_diff(current.issued_at.as_millis());
+        if age >= RENEW_AFTER || current.keys != key_checks(&shared.options) {
+            let files = current.files.clone();
+            if let Err(fault) = shared.replace(&mut current, files) {
+                tracing::warn!(%fault, "cannot renew this process's certificate");
+            }
+        }
+        (Arc::clone(&current.settings), self.generation())
+    }
+
+    fn generation(&self) -> u64 {
+        self.0.generation.load(Ordering::Relaxed)
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn replace(&self, current: &mut Current, files: CertificateFiles) -> Result<(), Fault> {
+        let next = Current::new(&self.env, &self.options, files)?;
+        if !next.settings.trusts_all_of(&current.settings) {
+            self.generation.fetch_add(1, Ordering::Relaxed);
+        }
+        *current = next;
+        Ok(())
+    }
+
+    /// Reads the files again. Returns whether they have changed.
+    async fn reload(&self) -> Result<bool, Fault> {
+        let files = CertificateFiles::read(&self.env, &self.options).await?;
+        let mut current = self.lock();
+        let has_changed = current.files != files;
+        if has_changed {
+            self.replace(&mut current, files)?;
+        }
+        Ok(has_changed)
+    }
+}
+
+impl Current {
+    fn new(env: &Env, options: &TlsOptions, files: CertificateFiles) -> Result<Self, Fault> {
+        Ok(Self {
+            keys: key_checks(options),
+            issued_at: env.clock.now(),
+            settings: Arc::new(Settings::new(env, options, &files)?),
+            files,
+        })
+    }
+}
+
+fn key_checks(options: &TlsOptions) -> Vec<Vec<u8>> {
+    options.key.iter().map(ClusterKey::check_value).collect()
+}
+
+/// Reloads the files until the process has no more use for them. While they are unusable, for
+/// example halfway through a copy, the previous certificates stay in use.
+async fn reload_files(shared: Weak<Shared>) {
+    let mut last_error = None;
+    loop {
+        tokio::time::sleep(RELOAD_EVERY).await;
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
+        let reloaded = shared.reload().await;
+        match &reloaded {
+            Ok(true) => tracing::info!("certificates reloaded"),
+            Err(fault) if last_error.as_ref() != Some(fault) => {
+                tracing::warn!(%fault, "cannot reload the certificates; the previous ones stay in use");
+            }
+            _ => {}
+        }
+        last_error = reloaded.err();
+    }
+}

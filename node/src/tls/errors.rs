@@ -1,0 +1,85 @@
+//! Explanations of failed handshakes.
+
+use holdfast_types::{ErrorCode, Fault};
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use std::io;
+
+use super::TlsOptions;
+
+const CHECK_CLOCKS: &str = "check the clocks of both machines, and renew an expired certificate";
+
+/// Returns the error of TLS itself. `None` means that the network failed.
+pub(super) fn tls_error(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// Whether the peer answered the first message of the handshake with something other than TLS.
+pub(super) fn is_not_tls(error: &Error) -> bool {
+    *error == Error::InvalidMessage(InvalidMessage::InvalidContentType)
+}
+
+/// Explains why a handshake with `peer` failed, on either side.
+pub(super) fn explain(error: &Error, peer: &str, options: &TlsOptions) -> Fault {
+    use CertificateError::{
+        BadSignature, Expired, ExpiredContext, NotValidForName, NotValidForNameContext,
+        NotValidYet, NotValidYetContext, UnknownIssuer,
+    };
+    let refused = |message: String| Fault::new(ErrorCode::Unauthenticated, message);
+    match error {
+        error if is_not_tls(error) => refused(format!("{peer} does not speak TLS"))
+            .hint("upgrade it if it runs release 0.1.0; start an mvcc member with --key-file"),
+        Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
+            let message = format!(
+                "the certificate of {peer} was not issued by {}",
+                trusted(options)
+            );
+            Fault::new(ErrorCode::WrongCluster, message).hint(
+                "check the address; all processes of a cluster need the same key file (--key-file)",
+            )
+        }
+        Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
+            let message = format!(
+                "{peer} does not trust certificates from {}",
+                trusted(options)
+            );
+            Fault::new(ErrorCode::WrongCluster, message).hint(
+                "it belongs to another cluster, or one of the two has the wrong key file \
+                 (--key-file) or ca.crt",
+            )
+        }
+        Error::InvalidCertificate(Expired | ExpiredContext { .. }) => {
+            refused(format!("the certificate of {peer} has expired")).hint(CHECK_CLOCKS)
+        }
+        Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. }) => {
+            refused(format!("the certificate of {peer} is not valid yet")).hint(CHECK_CLOCKS)
+        }
+        Error::AlertReceived(AlertDescription::CertificateExpired) => refused(format!(
+            "{peer} refused this process's certificate as expired or not valid yet"
+        ))
+        .hint(CHECK_CLOCKS),
+        Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
+            refused(format!("the certificate of {peer} is for other hosts"))
+                .hint("use an address that it names, or make one with `holdfast cert create-node`")
+        }
+        error => refused(format!("the TLS handshake with {peer} failed: {error}")).hint(
+            "both sides need TLS 1.3, and certificates from an authority that the other trusts",
+        ),
+    }
+}
+
+/// Names the authorities that this process trusts.
+fn trusted(options: &TlsOptions) -> String {
+    let key = options.key.iter().map(|key| match key.origin() {
+        "" => "this cluster's key".to_owned(),
+        path => format!("the cluster key in {path}"),
+    });
+    let directory = options
+        .certs_dir
+        .iter()
+        .map(|path| format!("{path}/ca.crt"));
+    let all: Vec<String> = key
+        .chain(directory)
+        .chain(options.ca_file.clone())
+        .collect();
+    all.join(" or ")
+}

@@ -1,0 +1,135 @@
+//! Certificates, private keys and authorities in PEM files.
+
+use holdfast_env::{Disk, Env, decode_text};
+use holdfast_types::{ErrorCode, Fault};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use std::io;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+use super::{NODE_USER, TlsOptions};
+
+/// The content of the files that [`TlsOptions`] names.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct CertificateFiles {
+    /// Authorities for the certificates of servers.
+    pub(super) server_authorities: Vec<PemFile>,
+    /// Authorities for the certificates of clients.
+    pub(super) client_authorities: Option<PemFile>,
+    /// The certificate that is shown to clients.
+    pub(super) server: Option<KeyFiles>,
+    /// The certificate that is shown to servers.
+    pub(super) client: Option<KeyFiles>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct PemFile {
+    pub(super) path: String,
+    text: Zeroizing<String>,
+}
+
+/// A certificate with its chain, and its private key.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct KeyFiles {
+    pub(super) certificate: PemFile,
+    key: PemFile,
+}
+
+impl CertificateFiles {
+    pub(super) async fn read(env: &Env, options: &TlsOptions) -> Result<Self, Fault> {
+        let (disk, options) = (Arc::clone(&env.disk), options.clone());
+        env.blocking(move || Self::read_from(disk.as_ref(), &options))
+            .await
+    }
+
+    fn read_from(disk: &dyn Disk, options: &TlsOptions) -> Result<Self, Fault> {
+        let mut files = Self::default();
+        if let Some(path) = &options.ca_file {
+            files.server_authorities.push(PemFile::read(disk, path)?);
+        }
+        let Some(directory) = &options.certs_dir else {
+            return Ok(files);
+        };
+        let path = |name: &str| format!("{}/{name}", directory.trim_end_matches('/'));
+        let exists = |name: &str| disk.exists(&path(name)).unwrap_or(true);
+        let pair = |name: &str| {
+            Ok::<_, Fault>(KeyFiles {
+                certificate: PemFile::read(disk, &path(&format!("{name}.crt")))?,
+                key: PemFile::read(disk, &path(&format!("{name}.key")))?,
+            })
+        };
+        let authorities = PemFile::read(disk, &path("ca.crt"))?;
+        files.server_authorities.push(authorities.clone());
+        let client = format!("client.{}", options.user.as_deref().unwrap_or(NODE_USER));
+        if exists(&format!("{client}.crt")) {
+            files.client = Some(pair(&client)?);
+        }
+        // A user without a certificate logs in with a password or a token.
+        if options.user.is_none() {
+            let node = pair(NODE_USER)?;
+            files.client.get_or_insert_with(|| node.clone());
+            files.server = Some(node);
+            files.client_authorities = Some(match exists("ca-client.crt") {
+                true => PemFile::read(disk, &path("ca-client.crt"))?,
+                false => authorities,
+            });
+        }
+        Ok(files)
+    }
+}
+
+impl PemFile {
+    fn read(disk: &dyn Disk, path: &str) -> Result<Self, Fault> {
+        let bytes = disk.read(path).map_err(|error| {
+            let hint = match error.kind() {
+                io::ErrorKind::PermissionDenied => "give it to the user that runs this process",
+                _ => "`holdfast cert --help` lists the files and shows how to make them",
+            };
+            Fault::new(ErrorCode::NotFound, format!("cannot read {path}: {error}")).hint(hint)
+        })?;
+        let text = decode_text(path, bytes).map_err(|_| {
+            unusable(path, "it is not a PEM file")
+                .hint("convert a DER file with `openssl x509 -inform der`")
+        })?;
+        Ok(Self {
+            path: path.to_owned(),
+            text: Zeroizing::new(text),
+        })
+    }
+
+    /// Returns the certificates in the file: at least one.
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Fault> {
+        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
+        all.ok().filter(|all| !all.is_empty()).ok_or_else(|| {
+            unusable(&self.path, "it holds no complete PEM certificate")
+                .hint("a certificate begins with -----BEGIN CERTIFICATE-----")
+        })
+    }
+}
+
+impl KeyFiles {
+    pub(super) fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Fault> {
+        let Self { certificate, key } = self;
+        let der = PrivateKeyDer::from_pem_slice(key.text.as_bytes()).map_err(|_| {
+            unusable(&key.path, "it holds no unencrypted PEM private key")
+                .hint("remove a key's password with `openssl pkey`")
+        })?;
+        CertifiedKey::from_der(certificate.certificates()?, der, provider).map_err(|error| {
+            match error {
+                rustls::Error::InconsistentKeys(_) => unusable(
+                    &key.path,
+                    format_args!("it is not the key of {}", certificate.path),
+                ),
+                error => unusable(&certificate.path, error),
+            }
+        })
+    }
+}
+
+pub(super) fn unusable(path: &str, reason: impl std::fmt::Display) -> Fault {
+    let message = format!("cannot use {path}: {reason}");
+    Fault::new(ErrorCode::InvalidArgument, message)
+}

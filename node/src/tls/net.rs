@@ -1,0 +1,154 @@
+//! Connecting and listening with TLS.
+
+use async_trait::async_trait;
+use holdfast_env::{
+    Connection, Identity, Listener, LogLimit, Net, PeerIdentity, PlaintextPolicy, Socket,
+};
+use rustls::pki_types::ServerName;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::authority::NODE_HOST;
+use super::errors::{explain, is_not_tls, tls_error};
+use super::socket::{Condition, GuardedSocket, OpenSocket};
+use super::{Tls, settings};
+
+/// The first byte of every TLS connection. HTTP/2 without TLS begins with `P`.
+const HANDSHAKE_RECORD: u8 = 0x16;
+/// The time that a client has for its handshake, and for connecting if the caller sets no other.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The round trips of a handshake, until the server's first bytes. Connecting takes one more.
+const ROUND_TRIPS: u32 = 2;
+
+#[derive(Debug)]
+pub(super) struct TlsNet {
+    tls: Tls,
+    plaintext: PlaintextPolicy,
+}
+
+impl TlsNet {
+    pub(super) fn new(tls: Tls, plaintext: PlaintextPolicy) -> Self {
+        Self { tls, plaintext }
+    }
+
+    async fn handshake(&self, socket: Box<dyn Socket>, address: &str) -> io::Result<OpenSocket> {
+        let (settings, generation) = self.tls.settings();
+        // The name tells a server with several certificates which one this client can verify.
+        let host = match settings.trusts_files {
+            true => address.rsplit_once(':').map_or(address, |(host, _)| host),
+            false => NODE_HOST,
+        };
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+        let connector = TlsConnector::from(Arc::clone(&settings.client));
+        let mut stream = connector.connect(name, socket).await?;
+        // A server refuses a client's certificate only after the client's handshake has ended. An
+        // HTTP/2 server sends its settings at once, so waiting for them shows the refusal here.
+        stream.fill_buf().await?;
+        let condition = Condition::Trusted(self.tls.clone(), generation);
+        Ok(OpenSocket::new(Box::new(stream), condition))
+    }
+}
+
+#[async_trait]
+impl Net for TlsNet {
+    async fn connect(&self, address: &str) -> io::Result<Connection> {
+        self.connect_within(address, HANDSHAKE_TIMEOUT).await
+    }
+
+    async fn connect_within(&self, address: &str, round_trip: Duration) -> io::Result<Connection> {
+        let net = &self.tls.0.env.net;
+        let Connection { socket, peer, .. } = net.connect_within(address, round_trip).await?;
+        let handshake = self.handshake(socket, address);
+        let error = match tokio::time::timeout(ROUND_TRIPS * round_trip, handshake).await? {
+            Ok(open) => return Ok(Connection::new(Box::new(GuardedSocket::Open(open)), peer)),
+            Err(error) => error,
+        };
+        match tls_error(&error) {
+            Some(error) if is_not_tls(error) && self.plaintext.is_allowed() => {
+                let socket = net.connect_within(address, round_trip).await?.socket;
+                let open = OpenSocket::new(socket, Condition::Allowed(self.plaintext.clone()));
+                Ok(Connection::new(Box::new(GuardedSocket::Open(open)), peer))
+            }
+            Some(error) => Err(io::Error::other(explain(
+                error,
+                address,
+                &self.tls.0.options,
+            ))),
+            None => Err(error),
+        }
+    }
+
+    async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
+        Ok(Box::new(TlsListener {
+            inner: self.tls.0.env.net.listen(address).await?,
+            tls: self.tls.clone(),
+            failures: Arc::default(),
+        }))
+    }
+}
+
+#[derive(Debug)]
+struct TlsListener {
+    inner: Box<dyn Listener>,
+    tls: Tls,
+    failures: Arc<LogLimit>,
+}
+
+#[async_trait]
+impl Listener for TlsListener {
+    fn local_address(&self) -> String {
+        self.inner.local_address()
+    }
+
+    fn most_connections(&self) -> usize {
+        self.inner.most_connections()
+    }
+
+    async fn accept(&mut self) -> io::Result<Connection> {
+        let mut connection = self.inner.accept().await?;
+        let (tls, failures) = (self.tls.clone(), Arc::clone(&self.failures));
+        let (socket, peer) = (connection.socket, connection.peer.clone());
+        let identity = connection.identity.clone();
+        connection.socket = Box::new(GuardedSocket::Opening(Box::pin(async move {
+            let opening = open(&tls, socket, &identity);
+            let opened = tokio::time::timeout(HANDSHAKE_TIMEOUT, opening).await?;
+            if let Some(error) = opened.as_ref().err().and_then(tls_error)
+                && let Some(times) = failures.count(tls.0.env.clock.monotonic())
+            {
+                let fault = explain(error, &peer, &tls.0.options);
+                tracing::warn!(%fault, hint = fault.hint, times, "a TLS handshake failed");
+            }
+            opened
+        })));
+        Ok(connection)
+    }
+}
+
+/// Finds out whether a client speaks TLS, and if so, completes the handshake.
+async fn open(
+    tls: &Tls,
+    mut socket: Box<dyn Socket>,
+    identity: &PeerIdentity,
+) -> io::Result<OpenSocket> {
+    let first = socket.read_u8().await?;
+    if first != HANDSHAKE_RECORD {
+        identity.set(Identity::Plaintext);
+        return Ok(OpenSocket::new(socket, Condition::None).after(first));
+    }
+    let (settings, generation) = tls.settings();
+    let config = settings.server.clone().ok_or(io::ErrorKind::Unsupported)?;
+    let mut fed = Ok(0);
+    let accepting = TlsAcceptor::from(config).accept_with(socket, |connection| {
+        fed = connection.read_tls(&mut [first].as_slice());
+    });
+    fed?;
+    let stream = accepting.await?;
+    let chain = stream.get_ref().1.peer_certificates();
+    identity.set(settings::identity(chain.and_then(<[_]>::first)));
+    let condition = Condition::Trusted(tls.clone(), generation);
+    Ok(OpenSocket::new(Box::new(stream), condition))
+}

@@ -1,0 +1,73 @@
+//! The peer of a gRPC call, and the guard of services that only the cluster's processes may call.
+
+use holdfast_env::{Clock, Identity, LogLimit, PeerIdentity, PlaintextPolicy};
+use holdfast_types::{ErrorCode, Fault};
+use std::sync::Arc;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Request, Status};
+
+use crate::fault_to_status;
+
+/// The other end of the connection that a call came over.
+#[derive(Debug, Clone, Default)]
+pub struct Peer {
+    /// Its `host:port`.
+    pub address: String,
+    /// What it proved in the handshake.
+    pub identity: PeerIdentity,
+}
+
+impl Peer {
+    /// Returns the peer of a call. A call that came over no connection has proved nothing.
+    #[must_use]
+    pub fn of<T>(request: &Request<T>) -> Self {
+        request.extensions().get().cloned().unwrap_or_default()
+    }
+}
+
+/// Refuses every call that does not come from a process of the cluster.
+#[derive(Debug, Clone)]
+pub struct NodesOnly {
+    plaintext: PlaintextPolicy,
+    clock: Arc<dyn Clock>,
+    refusals: Arc<LogLimit>,
+}
+
+impl NodesOnly {
+    /// While `plaintext` allows it, a peer without TLS counts as a process of the cluster.
+    #[must_use]
+    pub fn new(plaintext: PlaintextPolicy, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            plaintext,
+            clock,
+            refusals: Arc::default(),
+        }
+    }
+
+    /// Puts the guard in front of a service.
+    pub fn guard<S>(&self, service: S) -> InterceptedService<S, Self> {
+        InterceptedService::new(service, self.clone())
+    }
+}
+
+impl Interceptor for NodesOnly {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        let peer = Peer::of(&request);
+        let fault = match peer.identity.get() {
+            Identity::Node => return Ok(request),
+            Identity::Plaintext if self.plaintext.is_allowed() => return Ok(request),
+            Identity::Plaintext => Fault::new(ErrorCode::Unauthenticated, "this service needs TLS")
+                .hint("use a release after 0.1.0, with the cluster key (--key-file)"),
+            Identity::Anonymous | Identity::User(_) => Fault::new(
+                ErrorCode::Unauthenticated,
+                "this service is only for the processes of the cluster",
+            )
+            .hint("use the cluster key (--key-file)"),
+        };
+        if let Some(times) = self.refusals.count(self.clock.monotonic()) {
+            tracing::warn!(peer = %peer.address, %fault, hint = fault.hint, times, "refused a call");
+        }
+        Err(fault_to_status(&fault))
+    }
+}
