@@ -1,4 +1,4 @@
-# Three coordinators. Their numbers in the cluster are those of their pods: 1, 2 and 3.
+# Three coordinators. Their node IDs are their pod ordinals: 1, 2 and 3.
 apiVersion: v1
 kind: Service
 metadata:
@@ -6,7 +6,7 @@ metadata:
   labels: {app.kubernetes.io/name: holdfast, app.kubernetes.io/component: coordinator}
 spec:
   clusterIP: None
-  # Coordinators must find each other before they are a cluster, and so before they are ready.
+  # Coordinators must find each other before they can form a cluster and become ready.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: holdfast, app.kubernetes.io/component: coordinator}
   ports:
@@ -61,7 +61,8 @@ spec:
           ports:
             - {name: grpc, containerPort: 7420}
             - {name: metrics, containerPort: 9404}
-          # Ready while it knows a leader. One that knows none is not restarted: the others need its vote.
+          # A coordinator is ready while it knows a leader. It is not restarted for lack of one,
+          # because the others need its vote.
           readinessProbe:
             grpc: {port: 7420}
           livenessProbe:

@@ -1,4 +1,5 @@
-# The ports of coordinators have no authentication: only pods with the label of Holdfast reach them. Metrics can be read by every pod.
+# Coordinator ports have no authentication, so only pods with the Holdfast label may reach them. Any
+# pod may read the metrics.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

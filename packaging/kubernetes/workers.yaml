@@ -1,12 +1,12 @@
-# Workers. They are a stateful set for their names alone: a cluster remembers each worker, and misses one that does not come back. Workers of another
-# locality are another set, with --locality.
+# Workers are a StatefulSet only to get stable names: the cluster remembers each worker, and reports
+# one that does not return. For another locality, add another set with --locality.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: holdfast-worker
   labels: {app.kubernetes.io/name: holdfast, app.kubernetes.io/component: worker}
 spec:
-  # Workers listen nowhere, so there is no service of this name.
+  # Workers do not listen on any port, so this Service does not exist.
   serviceName: holdfast-worker
   replicas: 2
   podManagementPolicy: Parallel
@@ -22,7 +22,7 @@ spec:
         fsGroup: 7420
         seccompProfile: {type: RuntimeDefault}
       containers:
-        # There is nothing to probe either. A worker ends by itself if it may not go on, and is started again.
+        # No probes are needed. A worker exits if it cannot continue, and Kubernetes restarts it.
         - name: worker
           image: holdfast:0.2.0
           args:

@@ -1,5 +1,6 @@
-# Alert rules for Prometheus: name this file under `rule_files`. Coordinators that are started with `--metrics-addr` export the metrics; scrape all of
-# them, so that one that is lost takes no alert along. `holdfast health` tells the same with the command that helps.
+# Alert rules for Prometheus. Add this file to `rule_files`. Coordinators export the metrics if
+# started with `--metrics-addr`. Scrape all of them, so that alerts survive the loss of one.
+# `holdfast health` shows the same problems, with the commands that fix them.
 
 groups:
   - name: holdfast
@@ -10,7 +11,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No Holdfast coordinator answers Prometheus
+          summary: Prometheus cannot scrape any Holdfast coordinator
 
       - alert: HoldfastWithoutLeader
         expr: max(holdfast_has_leader) == 0
@@ -18,7 +19,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No coordinator leads, so nothing is backed up. More than half of the coordinators must run
+          summary: The cluster has no leader, so no backups run. A majority of the coordinators must be up
 
       - alert: HoldfastCoordinatorDown
         expr: min by (node, address) (holdfast_coordinator_up) == 0
@@ -26,7 +27,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Coordinator {{ $labels.node }} at {{ $labels.address }} does not answer
+          summary: Coordinator {{ $labels.node }} at {{ $labels.address }} is not responding
 
       - alert: HoldfastCoordinatorDiskFull
         expr: max by (node, address) (holdfast_coordinator_storage_full) == 1
@@ -34,7 +35,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The disk of coordinator {{ $labels.node }} at {{ $labels.address }} is nearly full. If no other one can lead, no new work is accepted
+          summary: The disk of coordinator {{ $labels.node }} at {{ $labels.address }} is nearly full. If no other coordinator can lead, the cluster rejects new work
 
       - alert: HoldfastWorkerMissing
         expr: max by (worker, locality) (holdfast_worker_connected) == 0
@@ -42,16 +43,17 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Worker {{ $labels.worker }} is not connected. If it is gone for good, `holdfast worker remove {{ $labels.worker }}` ends this alert
+          summary: Worker {{ $labels.worker }} is not connected. If it is permanently gone, `holdfast worker remove {{ $labels.worker }}` clears this alert
 
       - alert: HoldfastBackupOverdue
         expr: max by (schedule, label, source) (holdfast_schedule_overdue_seconds) > 3600
         labels:
           severity: critical
         annotations:
-          summary: Schedule {{ $labels.schedule }} ({{ $labels.label }}) ought to have made a newer backup of {{ $labels.source }}
+          summary: Schedule {{ $labels.schedule }} ({{ $labels.label }}) has an overdue backup of {{ $labels.source }}
 
-      # For sources that no schedule of the cluster backs up. Two days, in seconds: choose what you promise.
+      # Covers sources without a schedule in this cluster. The threshold is two days, in seconds.
+      # Set it to your recovery point objective.
       - alert: HoldfastBackupOld
         expr: time() - (max by (source) (holdfast_source_protected_until_timestamp_seconds) > 0) > 172800
         for: 1h
@@ -60,7 +62,7 @@ groups:
         annotations:
           summary: The newest backup of {{ $labels.source }}, or of a part of it, is more than two days old
 
-      # Fires for an hour after each failure, the first one included.
+      # Fires for an hour after each failure, including the first.
       - alert: HoldfastJobFailed
         expr: time() - max by (kind) (holdfast_job_newest_end_timestamp_seconds{state="failed"}) < 3600
         labels:
@@ -68,14 +70,14 @@ groups:
         annotations:
           summary: A {{ $labels.kind }} job has failed. `holdfast job list --state failed` shows why
 
-      # Whatever else `holdfast health` tells.
+      # These two rules cover every other problem that `holdfast health` reports.
       - alert: HoldfastCritical
         expr: max(holdfast_problems{level="critical"}) > 0
         for: 15m
         labels:
           severity: critical
         annotations:
-          summary: "`holdfast health` tells {{ $value }} critical problem(s)"
+          summary: "`holdfast health` reports {{ $value }} critical problem(s)"
 
       - alert: HoldfastNeedsAttention
         expr: max(holdfast_problems{level="warning"}) > 0
@@ -83,4 +85,4 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "`holdfast health` tells {{ $value }} warning(s)"
+          summary: "`holdfast health` reports {{ $value }} warning(s)"

@@ -1,4 +1,5 @@
-# The archive in a fresh system. $documented has the commands of docs/INSTALL.md, each section in a file.
+# Tests the archive in a fresh system. $documented holds the commands of docs/INSTALL.md, one file
+# per section.
 . "$documented/install-the-archive"
 systemd-analyze verify holdfast.service holdfast@worker.service
 man --where holdfast

@@ -1,4 +1,5 @@
-# The Debian package in a fresh system. $documented has the commands of docs/INSTALL.md, each section in a file.
+# Tests the Debian package in a fresh system. $documented holds the commands of docs/INSTALL.md, one
+# file per section.
 . "$documented/install"
 systemd-analyze verify holdfast.service
 systemd-analyze security --threshold=20 holdfast.service >/dev/null
@@ -9,7 +10,7 @@ sh -ex "$check/postgresql.sh" /var/backups/holdfast/server
 . "$documented/several-processes-on-one-machine"
 until holdfast status --coordinator 127.0.0.1:7421 --json | grep '"connected": true'; do sleep 0.1; done
 
-# The same package, as the release after it.
+# Upgrade to the same package, relabelled as the next release.
 dpkg-deb -R holdfast_*.deb "$HOME/next"
 sed -i 's/^Version: .*/&+next/' "$HOME/next/DEBIAN/control"
 dpkg-deb -Znone -b "$HOME/next" "$HOME/holdfast_next.deb"

@@ -1,4 +1,4 @@
-# The image, as its own user. $command is what it starts.
+# Tests the image as its own user. $command is the image's default command.
 $command >/dev/null 2>&1 &
 until holdfast status; do sleep 0.1; done
 pg_dump --version

@@ -1,4 +1,5 @@
-# The pods of the manifests in one fresh system. $documented has the commands of docs/INSTALL.md, each section in a file.
+# Runs all pods of the manifests in one fresh system. $documented holds the commands of
+# docs/INSTALL.md, one file per section.
 apt-get install ./holdfast_*.deb
 cd "$HOME"
 kubectl() {

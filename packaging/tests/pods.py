@@ -1,4 +1,4 @@
-"""Prints the commands of the pods in packaging/kubernetes as a shell script that starts them all on one machine."""
+"""Prints a shell script that starts all pods of packaging/kubernetes on one machine."""
 
 import pathlib
 import shlex
@@ -23,7 +23,7 @@ for document in documents:
         values = {
             "$(POD_NAME)": pod,
             "$(NODE_ID)": str(number),
-            # All pods have the machine's ports and files in common.
+            # All pods share the machine's ports and files.
             "0.0.0.0": address,
             "/var/lib/holdfast": f"/var/lib/holdfast/{pod}",
         }

@@ -1,4 +1,5 @@
-# A PostgreSQL server of this system goes into a backup in directory $1, and one of its databases comes back under another name.
+# Backs up the local PostgreSQL server to directory $1, and restores one database under another
+# name.
 cd /
 psql() { sudo -u postgres psql --no-psqlrc --quiet --tuples-only --no-align "$@"; }
 systemctl start postgresql

@@ -1,4 +1,5 @@
-# A table of the embedded store goes into a backup in directory $1 and comes back under another name. The cluster is at its usual address.
+# Backs up a table of the embedded store to directory $1, and restores it under another name.
+# Expects a cluster at the default address.
 holdfast mvcc serve --data-dir "$(mktemp -d)" >/dev/null 2>&1 &
 until holdfast mvcc create-table shop.prices; do sleep 0.1; done
 holdfast mvcc put shop.prices apple 3

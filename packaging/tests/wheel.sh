@@ -1,4 +1,5 @@
-# The wheel in a fresh system. $documented has the commands of docs/INSTALL.md, each section in a file.
+# Tests the wheel in a fresh system. $documented holds the commands of docs/INSTALL.md, one file per
+# section.
 packages=$PWD
 cd "$HOME"
 ln -s "$packages"/holdfast-*.whl .
