@@ -152,4 +152,40 @@ pub trait ControlApi: Debug + Send + Sync {
     async fn remove_worker(&self, worker: &str) -> Result<(), Fault>;
     /// Changes a setting.
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault>;
+    /// Gives a user a role.
+    async fn grant_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault>;
+    /// Takes a role from a user.
+    async fn revoke_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault>;
+    /// The roles of users.
+    async fn list_grants(
+        &self,
+        request: v1::ListGrantsRequest,
+    ) -> Result<v1::ListGrantsResponse, Fault>;
+    /// Creates a token for a program. Only this response holds its secret.
+    async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::NewToken, Fault>;
+    /// Tokens, without their secrets.
+    async fn list_tokens(&self) -> Result<v1::ListTokensResponse, Fault>;
+    /// Revokes a token. An empty name means the token that the call is made with.
+    async fn revoke_token(&self, name: &str) -> Result<(), Fault>;
+    /// Trades the caller's password for a token that acts as that user.
+    async fn login(&self, request: v1::LoginRequest) -> Result<v1::NewToken, Fault>;
+    /// The caller's name and roles.
+    async fn who_am_i(&self) -> Result<v1::Caller, Fault>;
+    /// Lets callers who are not admins of the cluster name a store or a KMS key.
+    async fn allow_store(&self, request: v1::AllowedStore)
+    -> Result<v1::AllowStoreResponse, Fault>;
+    /// Takes that back.
+    async fn disallow_store(
+        &self,
+        request: v1::AllowedStore,
+    ) -> Result<v1::AllowStoreResponse, Fault>;
+    /// The allowed stores that concern the caller.
+    async fn list_allowed_stores(&self) -> Result<v1::ListAllowedStoresResponse, Fault>;
+    /// Entries of the audit log, newest first.
+    async fn list_audit(
+        &self,
+        request: v1::ListAuditRequest,
+    ) -> Result<v1::ListAuditResponse, Fault>;
+    /// What an admin should know before and after requiring authentication.
+    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault>;
 }

@@ -299,4 +299,73 @@ impl ControlApi for GrpcClient {
         };
         call!(self, Mutation, short, set_setting, request).map(|_| ())
     }
+
+    async fn grant_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        call!(self, Mutation, short, grant_role, request)
+    }
+
+    async fn revoke_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        call!(self, Mutation, short, revoke_role, request)
+    }
+
+    async fn list_grants(
+        &self,
+        request: v1::ListGrantsRequest,
+    ) -> Result<v1::ListGrantsResponse, Fault> {
+        call!(self, Repeatable, short, list_grants, request)
+    }
+
+    async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::NewToken, Fault> {
+        call!(self, Mutation, short, create_token, request)
+    }
+
+    async fn list_tokens(&self) -> Result<v1::ListTokensResponse, Fault> {
+        let request = v1::ListTokensRequest {};
+        call!(self, Repeatable, short, list_tokens, request)
+    }
+
+    async fn revoke_token(&self, name: &str) -> Result<(), Fault> {
+        let request = v1::RevokeTokenRequest { name: name.into() };
+        call!(self, Mutation, short, revoke_token, request).map(|_| ())
+    }
+
+    async fn login(&self, request: v1::LoginRequest) -> Result<v1::NewToken, Fault> {
+        call!(self, Mutation, short, login, request)
+    }
+
+    async fn who_am_i(&self) -> Result<v1::Caller, Fault> {
+        let request = v1::WhoAmIRequest {};
+        call!(self, Repeatable, short, who_am_i, request)
+    }
+
+    async fn allow_store(
+        &self,
+        request: v1::AllowedStore,
+    ) -> Result<v1::AllowStoreResponse, Fault> {
+        call!(self, Mutation, short, allow_store, request)
+    }
+
+    async fn disallow_store(
+        &self,
+        request: v1::AllowedStore,
+    ) -> Result<v1::AllowStoreResponse, Fault> {
+        call!(self, Mutation, short, disallow_store, request)
+    }
+
+    async fn list_allowed_stores(&self) -> Result<v1::ListAllowedStoresResponse, Fault> {
+        let request = v1::ListAllowedStoresRequest {};
+        call!(self, Repeatable, short, list_allowed_stores, request)
+    }
+
+    async fn list_audit(
+        &self,
+        request: v1::ListAuditRequest,
+    ) -> Result<v1::ListAuditResponse, Fault> {
+        call!(self, Repeatable, short, list_audit, request)
+    }
+
+    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
+        let request = v1::SecurityStatusRequest {};
+        call!(self, Repeatable, short, security_status, request)
+    }
 }

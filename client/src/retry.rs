@@ -15,6 +15,8 @@ use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{ConnectError, Request, Response, Status};
 
+use crate::Credentials;
+
 /// Most addresses a client takes: more than any cluster has coordinators, and a bound on what one call can knock at.
 pub const MAX_ADDRESSES: usize = 32;
 /// Wait before the second round over all addresses; doubled with each further one.
@@ -22,9 +24,12 @@ const FIRST_WAIT: Duration = Duration::from_millis(100);
 /// The longest wait between two rounds.
 const MOST_WAIT: Duration = Duration::from_secs(1);
 
-/// How long a client tries.
-#[derive(Debug, Clone, Copy)]
+/// Who a client is, and how long it tries.
+#[derive(Debug, Clone)]
 pub struct ClientOptions {
+    /// Sent with every call, but only over TLS or to loopback. The cluster key and a client
+    /// certificate belong to the environment's network instead.
+    pub credentials: Option<Credentials>,
     /// To open a connection.
     pub connect_timeout: Duration,
     /// For the answer to one ordinary call.
@@ -42,6 +47,7 @@ pub struct ClientOptions {
 impl Default for ClientOptions {
     fn default() -> Self {
         Self {
+            credentials: None,
             connect_timeout: Duration::from_secs(1),
             // A little above the coordinators' own bounds, so that their answer arrives rather than nothing.
             call_timeout: Duration::from_secs(11),

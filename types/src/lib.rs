@@ -24,6 +24,7 @@ mod name_pattern;
 mod party;
 mod position;
 mod restore_options;
+mod role;
 mod row_sum;
 mod schedule;
 mod schedule_keys;
@@ -59,6 +60,7 @@ pub use name_pattern::NamePattern;
 pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
 pub use restore_options::{NEXT_STEP, RestoreOptions};
+pub use role::{Role, RoleGrant};
 pub use row_sum::RowSum;
 pub use schedule::{
     BackupTemplate, Cadence, NewSchedule, OnFailure, OnPrevious, Pairing, RunResult,

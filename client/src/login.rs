@@ -1,0 +1,106 @@
+//! How callers prove who they are, and how a front end in the coordinator's process gets the
+//! [`ControlApi`] of a caller.
+
+use async_trait::async_trait;
+use holdfast_env::Identity;
+use holdfast_types::{Fault, ScramVerifier, Secret};
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use crate::ControlApi;
+
+/// The start of every token's secret.
+pub const TOKEN_PREFIX: &str = "hft_";
+
+/// What a client sends in the `authorization` header.
+#[derive(Debug, Clone)]
+pub enum Credentials {
+    /// `Bearer TOKEN`
+    Token(Secret),
+    /// `Basic base64(user:password)`. The user's name cannot contain a colon.
+    Password {
+        /// The user's name.
+        user: String,
+        /// The password.
+        password: Secret,
+    },
+}
+
+/// What a password is checked against.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Credential {
+    /// The user's; or, if there is no such user, one that looks like it and that no password fits.
+    pub verifier: ScramVerifier,
+    /// Whether there is such a user.
+    pub exists: bool,
+}
+
+/// The protocol that a caller uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Interface {
+    /// The control service.
+    Grpc,
+    /// The SQL port.
+    Sql,
+    /// The metrics port.
+    Http,
+}
+
+/// Where a caller comes from.
+#[derive(Debug, Clone)]
+pub struct Origin {
+    /// The peer's `host:port`.
+    pub address: String,
+    /// The protocol.
+    pub interface: Interface,
+}
+
+/// What a caller presented. The front end decides whether the connection is safe enough for it.
+#[derive(Debug, Clone)]
+pub enum Proof {
+    /// Only the TLS handshake: the cluster key, a client certificate, or nothing. Nothing is enough
+    /// only while authentication is not required.
+    Connection(Identity),
+    /// A token or a password.
+    Credentials(Credentials),
+    /// The value of an `authorization` header.
+    Header(Secret),
+    /// The result of a SCRAM exchange against [`Logins::credential`]. Report a failed exchange too,
+    /// and send the client neither result before [`Logins::log_in`] returns.
+    Scram {
+        /// The name that the client gave.
+        user: String,
+        /// The verifier that the client's proof matched. `None`: the password was wrong.
+        matched: Option<ScramVerifier>,
+    },
+    /// Nothing, but the front end trusts the connection (`--sql-trust-loopback`). It counts as a
+    /// caller without credentials, so it is refused once authentication is required.
+    Trusted,
+}
+
+/// Lets callers in. Only the coordinator's process has it, because verifiers never leave it.
+#[async_trait]
+pub trait Logins: Debug + Send + Sync {
+    /// Whether callers without credentials are refused now.
+    fn requires_authentication(&self) -> bool;
+
+    /// Returns what a user's password is checked against. `None` means that there are no users and
+    /// that authentication is not required.
+    ///
+    /// # Errors
+    /// No leader confirmed in time that the state is current, or the verifier does not open with
+    /// this cluster's key.
+    async fn credential(&self, user: &str) -> Result<Option<Credential>, Fault>;
+
+    /// Checks a proof and returns the caller's API. This slows guessing down, and it logs and
+    /// audits failures, so a front end does none of that.
+    ///
+    /// The API checks the caller's current rights on every call, so a session may keep it. Its
+    /// calls fail with `Unauthenticated` once the user is dropped, the password changes, or the
+    /// token ends. [`ControlApi::who_am_i`] names the caller.
+    ///
+    /// # Errors
+    /// `Unauthenticated`, with a message that is safe for strangers. `ResourceExhausted` after too
+    /// many wrong passwords. `NoLeader` if the state may be out of date.
+    async fn log_in(&self, origin: Origin, proof: Proof) -> Result<Arc<dyn ControlApi>, Fault>;
+}
