@@ -152,7 +152,9 @@ fn kind_of(said: Option<&str>, members: &[MemberAddress]) -> Result<SourceKind, 
     let said = said.map(str::parse::<SourceKind>).transpose()?;
     let first = members.first().map(|member| member.server.kind);
     let kind = said.or(first).unwrap_or(SourceKind::Mvcc);
-    match members.iter().find(|member| member.server.kind != kind) {
+    let syntax = kind.descriptor().address;
+    let differs = |member: &&MemberAddress| member.server.kind.descriptor().address != syntax;
+    match members.iter().find(differs) {
         None => Ok(kind),
         Some(other) => Err(Fault::new(
             ErrorCode::InvalidArgument,

@@ -30,6 +30,7 @@ mod schedule_keys;
 mod seal;
 mod settled;
 mod source;
+mod source_kind;
 mod span;
 mod spec;
 mod target_index;
@@ -68,8 +69,9 @@ pub use schedule_keys::{FormerKeys, ScheduleKeys};
 pub use seal::SealedBytes;
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};
 pub use source::{
-    DatabaseName, MemberLimits, MemberRecord, Relation, SourceKind, SourceRecord, TableName, Target,
+    DatabaseName, MemberLimits, MemberRecord, Relation, SourceRecord, TableName, Target,
 };
+pub use source_kind::{AddressSyntax, SourceContract, SourceDescriptor, SourceKind};
 pub use span::{KeyRange, ObjectKind, ObjectRef, PlannedSpan};
 pub use spec::{
     BackupMember, BackupMode, BackupSpec, ExpireSpec, HoldUse, JobSpec, LayerPath, ParentLayer,

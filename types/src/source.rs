@@ -8,64 +8,9 @@ use std::str::FromStr;
 use crate::error::{ErrorCode, Fault};
 use crate::ids::{MemberName, RelationId, SourceName};
 use crate::locality::Locality;
-use crate::position::PositionKind;
 use crate::seal::SealedBytes;
+use crate::source_kind::SourceKind;
 use crate::time::Timestamp;
-
-/// The kind of database that a source is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum SourceKind {
-    /// The embedded multi-version store.
-    Mvcc,
-    /// PostgreSQL servers.
-    Postgres,
-}
-
-impl SourceKind {
-    /// What the positions of its members are.
-    #[must_use]
-    pub const fn position_kind(self) -> PositionKind {
-        match self {
-            Self::Mvcc => PositionKind::Hlc,
-            Self::Postgres => PositionKind::Lsn,
-        }
-    }
-
-    /// Whether its history is a log: it cannot be read as of the past, and knows where a backup ends only when it is there. What a
-    /// backup of it consists of is settled at its end, database by database.
-    #[must_use]
-    pub const fn is_logged(self) -> bool {
-        match self {
-            Self::Mvcc => false,
-            Self::Postgres => true,
-        }
-    }
-}
-
-impl fmt::Display for SourceKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Mvcc => "mvcc",
-            Self::Postgres => "postgres",
-        })
-    }
-}
-
-impl FromStr for SourceKind {
-    type Err = Fault;
-    fn from_str(text: &str) -> Result<Self, Fault> {
-        match text {
-            "mvcc" => Ok(Self::Mvcc),
-            "postgres" => Ok(Self::Postgres),
-            other => Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("unknown kind of source \"{}\"", other.escape_debug()),
-            )
-            .hint("the kinds are mvcc and postgres")),
-        }
-    }
-}
 
 /// One server of a source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

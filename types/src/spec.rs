@@ -14,7 +14,8 @@ use crate::locality::Locality;
 use crate::position::{AsOf, Hlc, Position};
 use crate::restore_options::RestoreOptions;
 use crate::seal::SealedBytes;
-use crate::source::{DatabaseName, MemberRecord, SourceKind, TableName, Target};
+use crate::source::{DatabaseName, MemberRecord, TableName, Target};
+use crate::source_kind::SourceKind;
 use crate::time::Timestamp;
 
 /// A layer's place in its collection, relative to the collection's root.

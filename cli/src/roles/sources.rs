@@ -57,9 +57,9 @@ impl SourceFactory for Sources {
                 let password = self.password(member)?;
                 Ok(Arc::new(self.postgres.member(member, password)?))
             }
-            other => Err(Fault::new(
+            SourceKind::Mvcc => Err(Fault::new(
                 ErrorCode::Unsupported,
-                format!("this build serves no source of kind {other} by its log"),
+                format!("this build serves no source of kind {kind} by its log"),
             )),
         }
     }

@@ -64,7 +64,7 @@ pub(super) async fn check_restore(
         return Err(no_leader());
     };
     let (spec, notes) = restore_spec(core, request).await?;
-    if !spec.kind.is_logged() {
+    if !spec.kind.descriptor().has_definitions {
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
@@ -93,7 +93,7 @@ pub(super) async fn show_definitions(
         return Err(no_leader());
     };
     let spec = whole_chain_spec(core, request).await?;
-    if !spec.kind.is_logged() {
+    if !spec.kind.descriptor().has_definitions {
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(

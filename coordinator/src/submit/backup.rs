@@ -225,9 +225,7 @@ pub(super) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
                 "leave start_chain out: an incremental goes on with what its chain keeps",
             );
         }
-        return Ok(());
-    }
-    if parsed.start_chain == Some(true) {
+    } else if parsed.start_chain == Some(true) {
         return refuse(
             ErrorCode::Unsupported,
             "keeps history by itself, for as long as it is told to",
@@ -235,12 +233,12 @@ pub(super) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
         );
     }
     match parsed.target.pattern() {
-        None => Ok(()),
-        Some(pattern) => refuse(
+        Some(pattern) if !kind.descriptor().has_schemas => refuse(
             ErrorCode::Unsupported,
             &format!("has no schemas, and its tables are not named by patterns such as {pattern}"),
             "back up the database as a whole, or its tables by name",
         ),
+        _ => Ok(()),
     }
 }
 

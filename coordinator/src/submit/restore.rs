@@ -135,7 +135,7 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
 
 /// The options that only some kinds of sources know.
 fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
-    if parsed.options.schema_only && !kind.is_logged() {
+    if parsed.options.schema_only && !kind.descriptor().has_definitions {
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
@@ -146,7 +146,7 @@ fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
     }
     check_job_options(&parsed.job_options, kind)?;
     let given = parsed.options.given();
-    if let (Some(option), false) = (given.first(), kind.is_logged()) {
+    if let (Some(option), false) = (given.first(), kind.descriptor().has_definitions) {
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(

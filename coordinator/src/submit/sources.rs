@@ -3,8 +3,8 @@
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 use holdfast_types::{
-    ErrorCode, Fault, MemberLimits, MemberName, MemberRecord, SealedBytes, SourceKind,
-    SourceRecord, Timestamp,
+    AddressSyntax, ErrorCode, Fault, MemberLimits, MemberName, MemberRecord, SealedBytes,
+    SourceKind, SourceRecord, Timestamp,
 };
 use std::ops::RangeInclusive;
 
@@ -79,13 +79,13 @@ fn read_member(
     let of_member = |fault: Fault| fault.context(format_args!("member {name}"));
     let before = known.iter().find(|member| member.name == name);
     let limits = limits(&wire, kind, before).map_err(of_member)?;
-    let secret = match kind {
-        SourceKind::Mvcc => {
+    let secret = match kind.descriptor().address {
+        AddressSyntax::HostAndPort => {
             check_host_and_port(&name, &wire.address)?;
-            check_no_password(&wire).map_err(of_member)?;
+            check_no_password(&wire, kind).map_err(of_member)?;
             None
         }
-        _ => {
+        AddressSyntax::PostgresUrl => {
             let place = ServerAddress::read(&wire.address).map_err(of_member)?;
             secret(&wire, &place, before, key).map_err(of_member)?
         }
@@ -107,10 +107,10 @@ fn limits(
 ) -> Result<MemberLimits, Fault> {
     let is_any =
         wire.streams.is_some() || wire.bytes_per_second.is_some() || wire.wal_budget.is_some();
-    if kind == SourceKind::Mvcc && is_any {
+    if is_any && !kind.descriptor().has_member_limits {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
-            "members of kind mvcc have no limits: the store paces what reads it, and keeps history as its own settings say",
+            format!("members of kind {kind} have no limits: the store paces what reads it, and keeps history as its own settings say"),
         )
         .hint("leave the limits out, or register a source of kind postgres"));
     }
@@ -181,13 +181,13 @@ fn check_host_and_port(name: &MemberName, address: &str) -> Result<(), Fault> {
     ))
 }
 
-fn check_no_password(wire: &v1::Member) -> Result<(), Fault> {
+fn check_no_password(wire: &v1::Member, kind: SourceKind) -> Result<(), Fault> {
     if wire.password.is_empty() && !wire.clear_password {
         return Ok(());
     }
     Err(Fault::new(
         ErrorCode::InvalidArgument,
-        "members of kind mvcc have no password",
+        format!("members of kind {kind} have no password"),
     )
     .hint("leave it out, or register a source of kind postgres"))
 }

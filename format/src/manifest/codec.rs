@@ -22,8 +22,6 @@ const MAX_TEXT: usize = 4096;
 /// The longest definition of one relation.
 const MAX_DEFINITION: usize = 16 << 20;
 
-const KIND_MVCC: u8 = 1;
-const KIND_POSTGRES: u8 = 2;
 const TARGET_SOURCE: u8 = 1;
 const TARGET_DATABASES: u8 = 2;
 const TARGET_TABLES: u8 = 3;
@@ -52,9 +50,10 @@ impl Manifest {
             true => 0,
             false => WITH_TIERS,
         };
-        encoder.raw(MAGIC).u16(version_for(self.kind)).u16(flags);
+        let kind = self.kind.descriptor();
+        encoder.raw(MAGIC).u16(kind.manifest_version).u16(flags);
         encoder.raw(&self.cluster.0).u64(self.job.0);
-        encoder.text(self.source.as_str()).u8(kind_code(self.kind)?);
+        encoder.text(self.source.as_str()).u8(kind.manifest_code);
         write_path(&mut encoder, &self.path)?;
         encoder.option(self.parent.as_ref(), |encoder, parent| {
             write_path(encoder, &parent.path)?;
@@ -131,7 +130,7 @@ impl Manifest {
             manifest.read_tiers(&mut decoder)?;
         }
         decoder.end()?;
-        if version != version_for(manifest.kind) {
+        if version != manifest.kind.descriptor().manifest_version {
             return Err(corrupted(
                 WHAT,
                 "its version is not that of its source's kind",
@@ -201,23 +200,15 @@ impl Manifest {
     }
 }
 
-/// The version of a manifest of a source.
-const fn version_for(kind: SourceKind) -> u16 {
-    match kind {
-        SourceKind::Mvcc => 1,
-        _ => VERSION,
-    }
-}
-
 fn read_fields(decoder: &mut Decoder<'_>) -> Result<Manifest, Fault> {
     let cluster = ClusterId(decoder.array()?);
     let job = JobId(decoder.u64()?);
     let source = decoder.parsed(MAX_TEXT)?;
-    let kind = match decoder.u8()? {
-        KIND_MVCC => SourceKind::Mvcc,
-        KIND_POSTGRES => SourceKind::Postgres,
-        _ => return Err(decoder.damaged("its source is of an unknown kind")),
-    };
+    let code = decoder.u8()?;
+    let kind = SourceKind::ALL
+        .into_iter()
+        .find(|kind| kind.descriptor().manifest_code == code)
+        .ok_or_else(|| decoder.damaged("its source is of an unknown kind"))?;
     Ok(Manifest {
         cluster,
         job,
@@ -254,17 +245,6 @@ fn read_fields(decoder: &mut Decoder<'_>) -> Result<Manifest, Fault> {
         })?,
         tiers: Vec::new(),
     })
-}
-
-fn kind_code(kind: SourceKind) -> Result<u8, Fault> {
-    match kind {
-        SourceKind::Mvcc => Ok(KIND_MVCC),
-        SourceKind::Postgres => Ok(KIND_POSTGRES),
-        other => Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!("the format holds no backups of {other} sources"),
-        )),
-    }
 }
 
 #[expect(clippy::ptr_arg, reason = "lists of texts are lists of `String`")]

@@ -30,7 +30,7 @@ pub(super) async fn free_names(
     exclude: &ExclusionPatterns,
     utc_offset: i32,
 ) -> Option<String> {
-    if !spec.into_existing || !spec.kind.is_logged() {
+    if !spec.into_existing || !spec.kind.descriptor().has_schemas {
         return None;
     }
     let Some(present) = core.current_term.present() else {

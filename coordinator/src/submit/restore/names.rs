@@ -106,7 +106,7 @@ impl NewNames {
             ("new_table_name", &self.table),
         ];
         match beyond.iter().find(|(_, given)| given.is_some()) {
-            Some((option, _)) if !kind.is_logged() => Err(Fault::new(
+            Some((option, _)) if !kind.descriptor().has_schemas => Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
                     "cannot use \"{option}\" with a source of kind {kind}: its tables keep their names, and are in no schema"
