@@ -7,6 +7,7 @@
 
 mod access;
 mod aws_partition;
+mod aws_role;
 mod chain_key;
 mod digest;
 mod end_point;
@@ -41,6 +42,7 @@ mod verifier;
 
 pub use access::{CollectionAccess, ConnectionRecord, LocalityStore};
 pub use aws_partition::aws_domain;
+pub use aws_role::{AssumeRoleResponse, AwsRole, RoleCredentials};
 pub use chain_key::{ChainKey, KeyId};
 pub use digest::{Digest, Hasher};
 pub use end_point::EndPointHash;

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use holdfast_env::Clock;
-use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{AssumeRoleResponse, AwsRole, ErrorCode, Fault, Millis, Timestamp};
 use http::Method;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
@@ -10,14 +10,11 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpRequest, HttpRequestBody, ReqwestConnector,
 };
 use object_store::{ClientOptions, CredentialProvider, Error, Result};
-use serde::Deserialize;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use url::form_urlencoded::Serializer;
-
-use crate::uri::parameters::{invalid, name};
 
 /// How long a session is asked for, in seconds: what every role gives.
 const SESSION: u64 = 3600;
@@ -25,70 +22,11 @@ const SESSION: u64 = 3600;
 const RENEW_BEFORE: Millis = Millis(5 * 60 * 1000);
 /// One that is still good is used when it cannot be renewed; after that it is tried again.
 const RETRY_AFTER: Millis = Millis(10 * 1000);
-const SESSION_NAME: &str = "holdfast";
 const STORE: &str = "S3";
 /// The longest that the service may take.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes of an error's body that are shown.
 const SHOWN: usize = 300;
-
-/// A role to assume.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct AwsRole {
-    arn: String,
-    external_id: Option<String>,
-}
-
-impl fmt::Debug for AwsRole {
-    /// Not the external id: to some it is a secret.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Role({})", self.arn)
-    }
-}
-
-impl AwsRole {
-    /// `ROLE[;external_id=ID][,ROLE…]`: each is assumed with the session of the one before.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if the text is anything else.
-    pub(super) fn chain(text: &str) -> Result<Vec<Self>, Fault> {
-        let read = |element: &str| {
-            let mut parts = element.split(';').map(str::trim);
-            let arn = parts.next().filter(|arn| !arn.is_empty())?.to_owned();
-            let external_id = match parts.next() {
-                None => None,
-                Some(more) => {
-                    let id = more.strip_prefix("external_id=")?;
-                    Some((!id.is_empty()).then(|| id.to_owned())?)
-                }
-            };
-            parts.next().is_none().then_some(Self { arn, external_id })
-        };
-        let roles: Option<Vec<Self>> = text.split(',').map(read).collect();
-        roles.ok_or_else(|| {
-            invalid(format!(
-                "{} is ROLE[;external_id=ID], or several of these with commas between them",
-                name::ASSUME_ROLE
-            ))
-        })
-    }
-}
-
-impl AwsRole {
-    /// What is asked of the token service.
-    fn form(&self) -> String {
-        let mut form = Serializer::new(String::new());
-        form.append_pair("Action", "AssumeRole")
-            .append_pair("Version", "2011-06-15")
-            .append_pair("RoleArn", &self.arn)
-            .append_pair("RoleSessionName", SESSION_NAME)
-            .append_pair("DurationSeconds", &SESSION.to_string());
-        if let Some(id) = &self.external_id {
-            form.append_pair("ExternalId", id);
-        }
-        form.finish()
-    }
-}
 
 /// The token service.
 #[derive(Debug)]
@@ -120,7 +58,10 @@ impl Sts {
     }
 
     async fn assume(&self, role: &AwsRole, with: &AwsCredential) -> Result<RoleSession> {
-        let mut request = HttpRequest::new(HttpRequestBody::from(role.form()));
+        let form = Serializer::new(String::new())
+            .extend_pairs(role.request_fields(&SESSION.to_string()))
+            .finish();
+        let mut request = HttpRequest::new(HttpRequestBody::from(form));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = format!("{}/", self.address)
             .parse()
@@ -171,37 +112,15 @@ struct RoleSession {
     expires: Timestamp,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct AssumeRoleResponse {
-    assume_role_result: AssumeRoleResult,
-}
-
-/// The result element of the service's response.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct AssumeRoleResult {
-    credentials: Credentials,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Credentials {
-    access_key_id: String,
-    secret_access_key: String,
-    session_token: String,
-    expiration: String,
-}
-
 /// Reads an answer. Errors do not repeat it: it is a secret.
 fn read_session(text: &str) -> Result<RoleSession> {
     let answer: AssumeRoleResponse =
         quick_xml::de::from_str(text).map_err(|_| failed("its answer cannot be read"))?;
-    let found = answer.assume_role_result.credentials;
+    let found = answer.into_credentials();
     let expires = found
         .expiration
-        .parse()
-        .map_err(|_| failed("it does not say until when its answer is good"))?;
+        .and_then(|text| text.parse().ok())
+        .ok_or_else(|| failed("it does not say until when its answer is good"))?;
     Ok(RoleSession {
         credential: Arc::new(AwsCredential {
             key_id: found.access_key_id,
@@ -373,7 +292,7 @@ mod tests {
             secret_key: "s".to_owned(),
             token: None,
         }));
-        let roles = AwsRole::chain(chain).expect("legal");
+        let roles = AwsRole::parse_chain(chain).expect("legal");
         roles.into_iter().fold(base, |base, role| {
             let clock = Arc::<Service>::clone(service);
             Arc::new(AssumedRole::new(Arc::clone(&sts), role, base, clock))
@@ -424,40 +343,6 @@ mod tests {
         assert_eq!(asks(2).await, (false, 0), "it has ended");
         dead(false);
         assert_eq!(asks(0).await, (true, 1), "the service is back");
-    }
-
-    #[test]
-    fn chains_are_read_in_order() {
-        let role = |arn: &str, id: Option<&str>| AwsRole {
-            arn: arn.to_owned(),
-            external_id: id.map(str::to_owned),
-        };
-        let cases = [
-            ("a", vec![role("a", None)]),
-            (
-                "a;external_id=x,b",
-                vec![role("a", Some("x")), role("b", None)],
-            ),
-            (
-                "a, b;external_id=y=z",
-                vec![role("a", None), role("b", Some("y=z"))],
-            ),
-        ];
-        for (text, roles) in cases {
-            assert_eq!(AwsRole::chain(text).expect(text), roles);
-        }
-        for text in [
-            "",
-            ",",
-            "a,",
-            ";external_id=x",
-            "a;id=x",
-            "a;external_id=",
-            "a;external_id=x;y",
-        ] {
-            assert!(AwsRole::chain(text).is_err(), "{text}");
-        }
-        assert!(!format!("{:?}", role("a", Some("hunter2"))).contains("hunter2"));
     }
 
     #[test]

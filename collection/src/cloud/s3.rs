@@ -1,6 +1,6 @@
 //! Amazon S3, and what speaks its protocol.
 
-use holdfast_types::{ErrorCode, Fault, aws_domain};
+use holdfast_types::{AwsRole, ErrorCode, Fault, aws_domain};
 use object_store::StaticCredentialProvider;
 use object_store::aws::{
     AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider, Checksum,
@@ -8,7 +8,7 @@ use object_store::aws::{
 use std::sync::Arc;
 use url::Url;
 
-use super::assume_role::{AssumedRole, AwsRole, Sts};
+use super::assume_role::{AssumedRole, Sts};
 use super::object_lock::{LockingConnector, ObjectLock};
 use super::{ClientContext, is_implicit, is_plain, missing, refused, retry};
 use crate::uri::CollectionUri;
@@ -79,7 +79,12 @@ impl<'a> S3Settings<'a> {
             lock,
             roles: match given.get(name::ASSUME_ROLE) {
                 None => Vec::new(),
-                Some(chain) => AwsRole::chain(chain)?,
+                Some(chain) => AwsRole::parse_chain(chain).ok_or_else(|| {
+                    invalid(format!(
+                        "{} is ROLE[;external_id=ID], or several of these with commas between them",
+                        name::ASSUME_ROLE
+                    ))
+                })?,
             },
         })
     }

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
-use holdfast_types::{ErrorCode, Fault, aws_domain};
+use holdfast_types::{AwsRole, ErrorCode, Fault, aws_domain};
 use http::Method;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{HttpRequest, StaticCredentialProvider};
@@ -18,7 +18,7 @@ use super::error_tables::{AWS_KMS, ErrorClass};
 use super::exchange::{
     KmsClient, KmsEnvironment, KmsResponse, from_base64, refused, request, to_base64, wrapped,
 };
-use super::sts::{StsRole, assume};
+use super::sts::{assume, read_roles};
 use super::uri::{Parameters, invalid};
 use super::{Kms, UnwrapOutcome};
 use crate::secret::Secret;
@@ -37,7 +37,7 @@ pub(super) struct AwsKey {
     sts_endpoint: String,
     /// Access key, secret key and session token; `None`: the machine's own.
     credentials: Option<(String, Secret, Option<Secret>)>,
-    roles: Vec<StsRole>,
+    roles: Vec<AwsRole>,
 }
 
 /// Text that can be put into a header.
@@ -90,7 +90,7 @@ impl AwsKey {
             endpoint: kms,
             sts_endpoint: sts,
             credentials,
-            roles: roles.map_or_else(|| Ok(Vec::new()), |text| StsRole::read_chain(&text))?,
+            roles: roles.map_or_else(|| Ok(Vec::new()), |text| read_roles(&text))?,
             region,
         })
     }

@@ -1,0 +1,140 @@
+//! The request and response of AWS STS `AssumeRole`, for object stores and key management services.
+//! Each of them sends the request with its own HTTP client.
+
+use serde::Deserialize;
+use std::fmt;
+
+/// The session name that AWS shows in its logs.
+const SESSION_NAME: &str = "holdfast";
+
+/// A role to assume.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AwsRole {
+    /// Its Amazon Resource Name.
+    pub arn: String,
+    external_id: Option<String>,
+}
+
+impl fmt::Debug for AwsRole {
+    /// Omits the external ID, which some users treat as a secret.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Role({})", self.arn)
+    }
+}
+
+impl AwsRole {
+    /// Parses `ROLE[;external_id=ID][,ROLE…]`. Each role is assumed with the session of the
+    /// previous one. Returns `None` if the text is malformed.
+    #[must_use]
+    pub fn parse_chain(text: &str) -> Option<Vec<Self>> {
+        text.split(',').map(Self::parse).collect()
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split(';').map(str::trim);
+        let arn = parts.next().filter(|arn| !arn.is_empty())?.to_owned();
+        let external_id = match parts.next() {
+            None => None,
+            Some(part) => {
+                let id = part.strip_prefix("external_id=");
+                Some(id.filter(|id| !id.is_empty())?.to_owned())
+            }
+        };
+        parts.next().is_none().then_some(Self { arn, external_id })
+    }
+
+    /// The form fields that request a session of `seconds`, not yet percent-encoded.
+    #[must_use]
+    pub fn request_fields<'a>(&'a self, seconds: &'a str) -> Vec<(&'static str, &'a str)> {
+        let mut fields = vec![
+            ("Action", "AssumeRole"),
+            ("Version", "2011-06-15"),
+            ("RoleArn", self.arn.as_str()),
+            ("RoleSessionName", SESSION_NAME),
+            ("DurationSeconds", seconds),
+        ];
+        fields.extend(self.external_id.as_deref().map(|id| ("ExternalId", id)));
+        fields
+    }
+}
+
+/// The XML response to `AssumeRole`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct AssumeRoleResponse {
+    assume_role_result: AssumeRoleResult,
+}
+
+impl AssumeRoleResponse {
+    /// The credentials of the new session.
+    #[must_use]
+    pub fn into_credentials(self) -> RoleCredentials {
+        self.assume_role_result.credentials
+    }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AssumeRoleResult {
+    credentials: RoleCredentials,
+}
+
+/// The temporary credentials of an assumed role. Debug output omits them.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RoleCredentials {
+    /// The ID of the access key.
+    pub access_key_id: String,
+    /// The secret of the access key.
+    pub secret_access_key: String,
+    /// The token that accompanies every request.
+    pub session_token: String,
+    /// The end of the session, in RFC 3339 format.
+    pub expiration: Option<String>,
+}
+
+impl fmt::Debug for RoleCredentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RoleCredentials").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chains_are_read_in_order() {
+        let role = |arn: &str, id: Option<&str>| AwsRole {
+            arn: arn.to_owned(),
+            external_id: id.map(str::to_owned),
+        };
+        let cases = [
+            ("a", vec![role("a", None)]),
+            (
+                "a;external_id=x,b",
+                vec![role("a", Some("x")), role("b", None)],
+            ),
+            (
+                "a, b;external_id=y=z",
+                vec![role("a", None), role("b", Some("y=z"))],
+            ),
+        ];
+        for (text, roles) in cases {
+            assert_eq!(AwsRole::parse_chain(text).expect(text), roles);
+        }
+        for text in [
+            "",
+            ",",
+            "a,",
+            ";external_id=x",
+            "a;id=x",
+            "a;external_id=",
+            "a;external_id=x;y",
+            "a;external_id=x;external_id=y",
+        ] {
+            assert!(AwsRole::parse_chain(text).is_none(), "{text}");
+        }
+        assert!(!format!("{:?}", role("a", Some("hunter2"))).contains("hunter2"));
+    }
+}
