@@ -56,14 +56,6 @@ impl PostgresFactory {
         }
     }
 
-    /// Other bounds than the usual ones; [`Limits::tools`] stays as it is.
-    #[must_use]
-    pub fn with_limits(mut self, limits: Limits) -> Self {
-        let tools = self.limits.tools.take();
-        self.limits = Limits { tools, ..limits };
-        self
-    }
-
     /// The client of a member, whose password was opened by the caller. Connections are made when they are needed.
     ///
     /// # Errors

@@ -17,6 +17,7 @@ mod matviews;
 mod name;
 mod owners;
 mod plan;
+mod pool;
 mod progress;
 mod publish;
 mod refused;
@@ -44,6 +45,7 @@ pub use plan::{
 pub(crate) use plan::{
     MISSING_ROLE, listed, may_create_databases, overrule, plan_globals, usable_tablespaces,
 };
+pub(crate) use pool::run_on_sessions;
 pub use progress::RestoreProgress;
 pub(crate) use publish::REPLACED;
 pub(crate) use schema_editor::exists;

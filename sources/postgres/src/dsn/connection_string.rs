@@ -199,21 +199,13 @@ fn hosts_and_ports(servers: &str) -> Result<(String, String), Fault> {
 
 /// Undoes percent-encoding.
 fn decode(text: &str) -> Result<String, Fault> {
-    let wrong = || invalid("the connection string has a % that is not followed by two hex digits");
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let mut digit = || {
-            let digit = char::from(rest.next()?).to_digit(16)?;
-            u8::try_from(digit).ok()
-        };
-        let (high, low) = (digit().ok_or_else(wrong)?, digit().ok_or_else(wrong)?);
-        bytes.push(high << 4 | low);
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(invalid(
+            "the connection string has a % that is not followed by two hex digits",
+        ));
     }
+    let bytes: Vec<u8> = percent_encoding::percent_decode_str(text).collect();
     if bytes.contains(&0) {
         return Err(invalid("the connection string holds a zero byte"));
     }

@@ -173,21 +173,9 @@ async fn wait_until_visible(
         .map(|writer| writer.xid)
         .filter(|xid| snapshot.shows(*xid))
         .collect();
-    let ends = tokio::time::sleep(deadline);
-    tokio::pin!(ends);
-    loop {
-        let blockers = remaining(session, &waited).await?;
-        if blockers.is_empty() {
-            return Ok(());
-        }
-        show(&HoldWait::ForVisibility(blockers.clone()));
-        tokio::select! {
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
-            () = &mut ends => {
-                return Err(overdue("transactions are committed and not visible yet (they wait for a standby?)", &blockers));
-            }
-        }
-    }
+    let reason = "transactions are committed and not visible yet (they wait for a standby?)";
+    let show = |blockers| show(&HoldWait::ForVisibility(blockers));
+    wait_for_end(session, &waited, deadline, reason, show).await
 }
 
 /// Waits until every transaction that writes now, or is in commit, has ended: then all whose commit record lies before are visible. For a slot
@@ -202,19 +190,30 @@ pub async fn wait_for_writers(
 ) -> Result<(), Fault> {
     let writing = writers(session).await?;
     let waited: BTreeSet<u32> = writing.iter().map(|writer| writer.xid).collect();
+    let reason = "the hold waits for transactions that are writing";
+    let show = |blockers| show(&HoldWait::ForWriters(blockers));
+    wait_for_end(session, &waited, deadline, reason, show).await
+}
+
+/// Polls until the `waited` transactions have ended. `reason` describes the wait if it times out.
+async fn wait_for_end(
+    session: &Session,
+    waited: &BTreeSet<u32>,
+    deadline: Duration,
+    reason: &str,
+    show: impl Fn(Vec<Blocker>),
+) -> Result<(), Fault> {
     let ends = tokio::time::sleep(deadline);
     tokio::pin!(ends);
     loop {
-        let blockers = remaining(session, &waited).await?;
+        let blockers = remaining(session, waited).await?;
         if blockers.is_empty() {
             return Ok(());
         }
-        show(&HoldWait::ForWriters(blockers.clone()));
+        show(blockers.clone());
         tokio::select! {
             () = tokio::time::sleep(LOOK_INTERVAL) => {}
-            () = &mut ends => {
-                return Err(overdue("the hold waits for transactions that are writing", &blockers));
-            }
+            () = &mut ends => return Err(overdue(reason, &blockers)),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Builds indexes in parallel, the largest tables first, and makes constraints of the unique ones.
 
+use super::pool::run_on_sessions;
 use super::progress::RestoreProgress;
 use super::refused::StepFallback;
 use super::together::{SMALL_BYTES, in_groups, shared_lookup};
@@ -7,9 +8,9 @@ use super::work_database::{WorkDatabase, table_facts};
 use crate::schema::{IndexStep, Step};
 use crate::session::Session;
 use crate::text_row::{ask, run};
-use futures::future::{join, try_join_all};
+use futures::future::join;
 use holdfast_types::Fault;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -145,21 +146,12 @@ pub(super) async fn run_in_parallel(
         |(bytes, _)| *bytes,
         |(bytes, step)| shared_lookup(step, *bytes),
     );
-    let count = limits.sessions.clamp(1, left.len().max(1));
-    let queue: Mutex<VecDeque<Vec<&(u64, Step)>>> = Mutex::new(left);
-    let next = || {
-        let mut queue = queue.lock().unwrap_or_else(PoisonError::into_inner);
-        queue.pop_front()
-    };
-    let running = RunningSteps::default();
-    let run_session = || async {
-        let Some(mut group) = next() else {
-            return Ok(());
-        };
+    let running = &RunningSteps::default();
+    let sessions = run_on_sessions(limits.sessions, left, |groups| async move {
         let session = work_db.open_as_application().await?;
         run(&session, "cannot set up a session", &limits.settings()).await?;
         let pid = session.info().pid;
-        loop {
+        for group in groups {
             let steps: Vec<&Step> = group.iter().map(|(_, step)| step).collect();
             let are_done = work_db.run_together(&session, &steps).await?;
             for (bytes, step) in group {
@@ -172,17 +164,14 @@ pub(super) async fn run_in_parallel(
                 }
                 progress.ended(&step.name, *bytes);
             }
-            match next() {
-                Some(another) => group = another,
-                None => return work_db.marks.flush(&session, phase).await,
-            }
         }
-    };
+        work_db.marks.flush(&session, phase).await
+    });
     let (ended, over) = oneshot::channel();
     let all = async {
-        let outcome = try_join_all((0..count).map(|_| run_session())).await;
+        let outcome = sessions.await;
         drop(ended);
-        outcome.map(drop)
+        outcome
     };
     let (outcome, ()) = join(all, running.watch(watcher, progress, over)).await;
     outcome

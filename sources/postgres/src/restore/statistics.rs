@@ -1,11 +1,10 @@
 //! Statistics for the planner, of several tables at once.
 
-use futures::future::try_join_all;
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use super::indexes::IndexLimits;
+use super::pool::run_on_sessions;
 use super::progress::RestoreProgress;
 use super::target::Target;
 use super::together::{SMALL_BYTES, in_groups};
@@ -51,18 +50,10 @@ impl WorkDatabase {
             |(_, bytes, _)| *bytes,
             |(_, bytes, path)| (*bytes <= SMALL_BYTES && path.is_none()).then_some(()),
         );
-        let count = limits.sessions.clamp(1, tables.len().max(1));
-        let queue = Mutex::new(tables);
-        let next = || {
-            let mut queue = queue.lock().unwrap_or_else(PoisonError::into_inner);
-            queue.pop_back()
-        };
-        let run_session = || async {
-            let Some(mut group) = next() else {
-                return Ok(());
-            };
+        let largest_first = tables.into_iter().rev();
+        run_on_sessions(limits.sessions, largest_first, |groups| async move {
             let session = self.open_as_application().await?;
-            loop {
+            for group in groups {
                 let are_done = analyze_together(&session, &group).await;
                 for (table, bytes, path) in group {
                     if !are_done {
@@ -77,15 +68,10 @@ impl WorkDatabase {
                     }
                     progress.ended(&table, bytes);
                 }
-                match next() {
-                    Some(another) => group = another,
-                    None => return Ok(()),
-                }
             }
-        };
-        try_join_all((0..count).map(|_| run_session()))
-            .await
-            .map(drop)
+            Ok(())
+        })
+        .await
     }
 }
 

@@ -106,6 +106,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Whether it creates a table, local or foreign.
+    pub(crate) fn is_table(&self) -> bool {
+        matches!(self.kind(), Kind::Table | Kind::ForeignTable)
+    }
+
     /// What it makes.
     #[must_use]
     pub fn kind(&self) -> Kind {

@@ -46,7 +46,7 @@ impl Archive {
         let owners = sequences.filter_map(|sequence| {
             let needs = sequence.needs.iter();
             let mut needs = needs.filter_map(|need| by_id.get(need).copied());
-            let owner = needs.find(|entry| is_table(entry) && !chosen.contains(&entry.oid))?;
+            let owner = needs.find(|entry| entry.is_table() && !chosen.contains(&entry.oid))?;
             Some((sequence.id, owner))
         });
         owners.collect()
@@ -56,10 +56,10 @@ impl Archive {
     /// foreign keys point to, or that sequences belong to, and what is there for these.
     pub(crate) fn own(&self, chosen: &BTreeSet<Oid>) -> BTreeSet<EntryId> {
         let by_id = self.by_id();
-        let is_other = |entry: &Entry| is_table(entry) && !chosen.contains(&entry.oid);
+        let is_other = |entry: &Entry| entry.is_table() && !chosen.contains(&entry.oid);
         let is_chosen = |id: &EntryId| {
             let entry = by_id.get(id);
-            entry.is_some_and(|entry| is_table(entry) && chosen.contains(&entry.oid))
+            entry.is_some_and(|entry| entry.is_table() && chosen.contains(&entry.oid))
         };
         let is_of_one = |entry: &Entry| is_chosen(&entry.id) || entry.needs.iter().any(&is_chosen);
         let mut own = BTreeSet::new();
@@ -84,10 +84,6 @@ impl Archive {
         }
         own
     }
-}
-
-fn is_table(entry: &Entry) -> bool {
-    matches!(entry.kind(), Kind::Table | Kind::ForeignTable)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ impl Archive {
     pub fn subset(&self, relations: &BTreeSet<Oid>) -> Result<Self, Fault> {
         let by_id = self.by_id();
         let tables = self.entries.iter();
-        let tables = tables.filter(|entry| entry.catalog == PG_CLASS && is_table(entry));
+        let tables = tables.filter(|entry| entry.catalog == PG_CLASS && entry.is_table());
         let tables: BTreeMap<Oid, EntryId> = tables.map(|entry| (entry.oid, entry.id)).collect();
         let mut chosen = BTreeSet::new();
         for oid in relations {
@@ -73,7 +73,7 @@ impl Archive {
             let parent = entry.needs.iter().find_map(|need| {
                 by_id
                     .get(need)
-                    .filter(|other| is_table(other) && !chosen.contains(need))
+                    .filter(|other| other.is_table() && !chosen.contains(need))
             });
             if let Some(parent) = parent {
                 return Err(Fault::new(
@@ -89,10 +89,6 @@ impl Archive {
         }
         Ok(())
     }
-}
-
-fn is_table(entry: &Entry) -> bool {
-    matches!(entry.kind(), Kind::Table | Kind::ForeignTable)
 }
 
 /// Whether an entry goes along with the chosen tables.
@@ -112,7 +108,7 @@ fn belongs(
             let tables: Vec<&EntryId> = entry
                 .needs
                 .iter()
-                .filter(|need| by_id.get(need).is_some_and(|other| is_table(other)))
+                .filter(|need| by_id.get(need).is_some_and(|other| other.is_table()))
                 .collect();
             tables.iter().all(|id| kept.contains(id))
                 && (tables.iter().all(|id| chosen.contains(id))

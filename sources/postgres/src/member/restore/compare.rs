@@ -1,6 +1,6 @@
 //! Compares what was loaded with what the backup counted, and what the target holds with what was loaded.
 
-use futures::future::{join, try_join_all};
+use futures::future::join;
 use holdfast_types::{ErrorCode, Fault, RowSum};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,7 @@ use super::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums, lock};
 use crate::fingerprint::{RowForms, fingerprint};
 use crate::layout::{Handling, Layout, Oid, WholeReason};
 use crate::member::together::{ReadGroup, groups};
-use crate::restore::{LoadTarget, RestoreProgress};
+use crate::restore::{LoadTarget, RestoreProgress, run_on_sessions};
 use crate::session::{Purpose, Session};
 use crate::text_row::LONG_DEADLINE;
 
@@ -40,12 +40,12 @@ impl Restorer {
             Destination::New(new) => new.hidden(),
             Destination::Existing(_) => &database.name,
         };
-        let dsn = self.target.dsn().with_database(place);
+        let dsn = &self.target.dsn().with_database(place);
         let sum_of = |relation: &SelectedRelation| {
             let sum = loaded.get(&relation.layout.oid);
             sum.copied().unwrap_or_default()
         };
-        let session = Session::connect(self.env(), &dsn, Purpose::Data).await?;
+        let session = Session::connect(self.env(), dsn, Purpose::Data).await?;
         let same = self.same_together(&session, database, &relations, destination, loaded);
         let same = same.await?;
         drop(session);
@@ -55,31 +55,24 @@ impl Restorer {
         for relation in same {
             reporter.ended(&relation.layout.display_name(), sum_of(relation).bytes.0);
         }
-        // The largest are taken first, from the end.
         queue.sort_by_key(|relation| sum_of(relation).bytes);
-        let count = INDEX_LIMITS.sessions.clamp(1, queue.len().max(1));
-        let queue = Mutex::new(queue);
-        let next = || lock(&queue).pop();
-        let run_session = || async {
-            let Some(mut relation) = next() else {
-                return Ok(());
-            };
-            let session = Session::connect(self.env(), &dsn, Purpose::Data).await?;
-            loop {
-                let (name, sum) = (relation.layout.display_name(), sum_of(relation));
-                reporter.started(&name);
-                let target = destination.load_target(database, &relation.layout)?;
-                compare_one(&session, &relation.layout, &target, &sum).await?;
-                reporter.ended(&name, sum.bytes.0);
-                match next() {
-                    Some(another) => relation = another,
-                    None => return Ok(()),
+        let largest_first = queue.into_iter().rev();
+        run_on_sessions(
+            INDEX_LIMITS.sessions,
+            largest_first,
+            |relations| async move {
+                let session = Session::connect(self.env(), dsn, Purpose::Data).await?;
+                for relation in relations {
+                    let (name, sum) = (relation.layout.display_name(), sum_of(relation));
+                    reporter.started(&name);
+                    let target = destination.load_target(database, &relation.layout)?;
+                    compare_one(&session, &relation.layout, &target, &sum).await?;
+                    reporter.ended(&name, sum.bytes.0);
                 }
-            }
-        };
-        try_join_all((0..count).map(|_| run_session()))
-            .await
-            .map(drop)
+                Ok(())
+            },
+        )
+        .await
     }
 }
 

@@ -88,7 +88,7 @@ impl RelatedObjects {
         let (same, renamed): (Vec<_>, Vec<_>) = tables.iter().partition(keeps_name);
         let same: BTreeSet<Oid> = same.into_iter().map(|table| table.oid).collect();
         let archive = &definitions.archive;
-        let is_same = |it: &&Entry| is_table(it) && same.contains(&it.oid);
+        let is_same = |it: &&Entry| it.is_table() && same.contains(&it.oid);
         let homes: Vec<&Entry> = archive.entries.iter().filter(is_same).collect();
         let ids: BTreeSet<EntryId> = homes.iter().map(|entry| entry.id).collect();
         let schemas: BTreeSet<&str> = (homes.iter())
@@ -202,7 +202,7 @@ impl ForeignKey {
         options: &PlanOptions,
     ) -> Option<Self> {
         let needs = entry.needs.iter().filter_map(|need| by_id.get(need));
-        let mut tables = needs.filter(|it| is_table(it) && it.schema == entry.schema);
+        let mut tables = needs.filter(|it| it.is_table() && it.schema == entry.schema);
         let table = tables.find(|it| entry.own_name(&it.name).len() < entry.name.len())?;
         let schema = table.schema.as_deref()?;
         if chosen.contains(&table.oid) {
@@ -303,10 +303,6 @@ fn copy_statement(old: &str, new: &str, columns: &[(String, bool)]) -> Option<St
             "INSERT INTO {old} ({all}) OVERRIDING SYSTEM VALUE SELECT {all} FROM {new} ON CONFLICT ({keys}) DO {action};"
         )
     })
-}
-
-fn is_table(entry: &Entry) -> bool {
-    matches!(entry.kind(), Kind::Table | Kind::ForeignTable)
 }
 
 fn needs_one(entry: &Entry, ids: &BTreeSet<EntryId>) -> bool {
