@@ -55,10 +55,7 @@ pub(super) async fn store_parts<R>(
 where
     R: Stage<Input = u64, Output = Part>,
 {
-    let opening = context.collection_for(span.member);
-    let store = context
-        .write("opening the collection", STORE_DEADLINE, opening)
-        .await?;
+    let store = context.collection_for(span.member).await?;
     let limit = part_limit(spec.part_size);
     let packer = context.stage(Packer::new(context.shared.env.clone()));
     let uploader = context.stage(Uploader::new(context, store, spec.path.clone()));

@@ -8,13 +8,11 @@ use holdfast_types::{BackupSpec, ByteCount};
 
 use super::backup_span::store_parts;
 use super::context::TaskContext;
-use super::cut::Cutter;
 use super::halt::Halt;
+use super::layers::job_layers;
 use super::merge_reader::{MergeReader, MergeRequest};
-use super::plan_batches::PlanBatches;
-use super::restore_plan::cut;
+use super::restore_plan::report_spans;
 use super::window::window_of;
-use crate::bounds::MANIFEST_DEADLINE;
 
 /// Cuts what the layers hold of one member into spans.
 pub(super) async fn plan(
@@ -23,25 +21,8 @@ pub(super) async fn plan(
     span_size: ByteCount,
 ) -> Result<(), Halt> {
     let name = &context.member(member)?.name;
-    let loading = context.shared.layers.of_job(context);
-    let layers = context
-        .read("reading the manifests", MANIFEST_DEADLINE, loading)
-        .await?;
-    let plan = layers.member(name)?;
-    let cutting = cut(&layers, plan, span_size);
-    let mut cutters = context
-        .read("reading the file lists", MANIFEST_DEADLINE, cutting)
-        .await?;
-    let mut batches = PlanBatches::new(context);
-    for held in &plan.relations {
-        let id = held.relation.id;
-        batches.relation(&held.relation).await?;
-        let spans = cutters.remove(&id).map(Cutter::cut).unwrap_or_default();
-        for (range, weight) in &spans {
-            batches.span(id, range, *weight).await?;
-        }
-    }
-    batches.finish().await
+    let layers = job_layers(context).await?;
+    report_spans(context, &layers, layers.member(name)?, span_size).await
 }
 
 /// Merges one span.

@@ -7,7 +7,7 @@ use holdfast_proto::{Grant, Lease, LeaseReportBody, Work};
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::mutant::{self, Promise};
 use holdfast_types::{
-    ChainKey, ErrorCode, Fault, KeyRange, MemberRecord, Party, SealedBytes, SourceKind,
+    ChainKey, ErrorCode, Fault, KeyRange, MemberRecord, Party, RowSum, SealedBytes, SourceKind,
 };
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,7 +19,7 @@ use super::halt::Halt;
 use super::reporter::Reporter;
 use super::stage::{Stage, StageHandle};
 use crate::agent::{Ack, Agent};
-use crate::bounds::{Deadline, LOGGED_DEADLINE, PART_LEAST, PART_MOST, STOP_DRAIN};
+use crate::bounds::{Deadline, LOGGED_DEADLINE, PART_LEAST, PART_MOST, STOP_DRAIN, STORE_DEADLINE};
 use crate::core::Core;
 
 /// The state that all stages of one task share. Cheap to clone.
@@ -185,6 +185,16 @@ impl TaskContext {
         }
     }
 
+    /// Reports the end of a restore on a member: with the sum of the restored rows, or with `None`
+    /// if the restore was reverted.
+    pub(crate) async fn report_done(&self, sum: Option<RowSum>) -> Result<(), Halt> {
+        let body = LeaseReportBody::Done {
+            rows: sum.unwrap_or_default().rows,
+            fingerprint: sum.map(|sum| sum.digest),
+        };
+        self.report(&self.reporter(), body).await
+    }
+
     /// The member that a piece of work is about.
     pub(crate) fn member(&self, index: u32) -> Result<&MemberRecord, Fault> {
         let members = self.grant.spec.members();
@@ -228,8 +238,14 @@ impl TaskContext {
         self.framed(store.await?)
     }
 
-    /// The job's collection, to write data of a member where that belongs.
-    pub(crate) async fn collection_for(&self, member: u32) -> Result<CollectionStore, Fault> {
+    /// Opens the job's collection for writing, at the store that takes a member's data.
+    pub(crate) async fn collection_for(&self, member: u32) -> Result<CollectionStore, Halt> {
+        let opening = self.open_for(member);
+        self.write("opening the collection", STORE_DEADLINE, opening)
+            .await
+    }
+
+    async fn open_for(&self, member: u32) -> Result<CollectionStore, Fault> {
         let spec = &self.grant.spec;
         let place = &self.member(member)?.locality;
         let store = (self.shared).open_collection(spec.collection(), spec.access());

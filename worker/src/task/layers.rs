@@ -14,8 +14,9 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 use super::context::TaskContext;
+use super::halt::Halt;
 use super::logged::Listings;
-use crate::bounds::{CACHED_ENTRIES, CACHED_JOBS};
+use crate::bounds::{CACHED_ENTRIES, CACHED_JOBS, MANIFEST_DEADLINE};
 
 /// The layers of one job.
 #[derive(Debug)]
@@ -52,9 +53,16 @@ struct CachedLayers {
 #[derive(Debug, Default)]
 pub(crate) struct LayerCache(Mutex<CachedLayers>);
 
+/// Loads the layers of a task's job, or takes them from the worker's cache.
+pub(super) async fn job_layers(context: &TaskContext) -> Result<Arc<JobLayers>, Halt> {
+    let loading = context.shared.layers.of_job(context);
+    context
+        .read("reading the manifests", MANIFEST_DEADLINE, loading)
+        .await
+}
+
 impl LayerCache {
-    /// The layers of a task's job.
-    pub(crate) async fn of_job(&self, context: &TaskContext) -> Result<Arc<JobLayers>, Fault> {
+    async fn of_job(&self, context: &TaskContext) -> Result<Arc<JobLayers>, Fault> {
         let job = context.lease().task.job;
         let mut cached = self.0.lock().await;
         if let Some(at) = cached.jobs.iter().position(|(held, _)| *held == job)

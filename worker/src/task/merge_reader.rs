@@ -15,6 +15,7 @@ use std::sync::Arc;
 use super::activity::Activity;
 use super::context::{TaskContext, part_limit};
 use super::halt::Halt;
+use super::layers::job_layers;
 use super::part::{Part, PartBuilder};
 use super::stage::Stage;
 use crate::agent::Gate;
@@ -48,10 +49,7 @@ impl MergeRequest {
     ) -> Result<(CollectionStore, Self, Relation), Halt> {
         let range = context.open_range(&span.frontier, &span.end)?;
         let cache = &context.shared.layers;
-        let loading = cache.of_job(context);
-        let layers = context
-            .read("reading the manifests", MANIFEST_DEADLINE, loading)
-            .await?;
+        let layers = job_layers(context).await?;
         let (plan, held) = layers.relation(member, span.relation)?;
         let listing = cache.entries(context, &layers, plan.index, held, &range);
         let entries = context
@@ -295,7 +293,7 @@ impl Stage for MergeReader {
     }
 }
 
-fn into_row(entry: Entry) -> Row {
+pub(super) fn into_row(entry: Entry) -> Row {
     Row {
         key: entry.key,
         position: entry.position,

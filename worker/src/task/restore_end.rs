@@ -1,6 +1,5 @@
 //! The end of a restore on one member: its tables become visible, or go.
 
-use holdfast_proto::LeaseReportBody;
 use holdfast_types::{KeyRange, Relation, RestoreSpec, RowSum};
 
 use super::context::TaskContext;
@@ -35,11 +34,7 @@ pub(super) async fn finish(
     context
         .write(&doing, SOURCE_CALL_DEADLINE, source.publish(job))
         .await?;
-    let body = LeaseReportBody::Done {
-        rows: sum.rows,
-        fingerprint: Some(sum.digest),
-    };
-    context.report(&context.reporter(), body).await
+    context.report_done(Some(sum)).await
 }
 
 /// Undoes what was not published.
@@ -55,9 +50,5 @@ pub(super) async fn revert(
     context
         .write(&doing, SOURCE_SCAN_DEADLINE, discarding)
         .await?;
-    let body = LeaseReportBody::Done {
-        rows: Default::default(),
-        fingerprint: None,
-    };
-    context.report(&context.reporter(), body).await
+    context.report_done(None).await
 }

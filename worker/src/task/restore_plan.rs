@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::context::TaskContext;
 use super::cut::Cutter;
 use super::halt::Halt;
-use super::layers::JobLayers;
+use super::layers::{JobLayers, job_layers};
 use super::plan_batches::PlanBatches;
 use crate::bounds::{MANIFEST_DEADLINE, SOURCE_CALL_DEADLINE};
 
@@ -24,13 +24,7 @@ pub(super) async fn run(
 ) -> Result<(), Halt> {
     let restored = restore_member(spec, member)?;
     let source = context.source(spec.kind, member)?;
-    let layers = context
-        .read(
-            "reading the manifests",
-            MANIFEST_DEADLINE,
-            context.shared.layers.of_job(context),
-        )
-        .await?;
+    let layers = job_layers(context).await?;
     let plan = layers.member(&restored.from)?;
     let tables: Vec<RestoreTable> = plan
         .relations
@@ -46,7 +40,17 @@ pub(super) async fn run(
     context
         .write(&doing, SOURCE_CALL_DEADLINE, preparing)
         .await?;
-    let cutting = cut(&layers, plan, span_size);
+    report_spans(context, &layers, plan, span_size).await
+}
+
+/// Cuts a member's relations into spans by the layers' file lists, and reports the plan.
+pub(super) async fn report_spans(
+    context: &TaskContext,
+    layers: &JobLayers,
+    plan: &MemberPlan,
+    span_size: ByteCount,
+) -> Result<(), Halt> {
+    let cutting = cut(layers, plan, span_size);
     let mut cutters = context
         .read("reading the file lists", MANIFEST_DEADLINE, cutting)
         .await?;
@@ -63,7 +67,7 @@ pub(super) async fn run(
 }
 
 /// Reads every layer's file list once, and gathers where each relation's objects start.
-pub(super) async fn cut(
+async fn cut(
     layers: &JobLayers,
     plan: &MemberPlan,
     span_size: ByteCount,

@@ -16,6 +16,7 @@ use super::backup_span::note;
 use super::context::TaskContext;
 use super::frontier::{Frontier, SpanProgress};
 use super::halt::Halt;
+use super::layers::job_layers;
 use super::plan_batches::PlanBatches;
 use super::stage::{Stage, StageHandle};
 use crate::agent::Gate;
@@ -43,10 +44,7 @@ pub(super) async fn run(
 
 /// Lists the objects of all layers, which also verifies manifests and file lists.
 async fn plan(context: &TaskContext, spec: &VerifySpec, spans: Spans) -> Result<(), Halt> {
-    let loading = context.shared.layers.of_job(context);
-    let layers = context
-        .read("reading the manifests", MANIFEST_DEADLINE, loading)
-        .await?;
+    let layers = job_layers(context).await?;
     let mut batches = PlanBatches::new(context);
     for (index, layer) in layers.layers.iter().enumerate() {
         let doing = format!("reading the file list of layer {}", layer.manifest.path);
@@ -181,10 +179,7 @@ async fn check(
     depth: Depth,
     span: &SpanWork,
 ) -> Result<(), Halt> {
-    let loading = context.shared.layers.of_job(context);
-    let layers = context
-        .read("reading the manifests", MANIFEST_DEADLINE, loading)
-        .await?;
+    let layers = job_layers(context).await?;
     let index = usize::try_from(span.relation.0).unwrap_or(usize::MAX);
     let Some(layer) = layers.layers.get(index) else {
         return Err(Halt::Failed(Fault::new(

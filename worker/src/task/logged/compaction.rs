@@ -7,18 +7,15 @@ use holdfast_types::{BackupSpec, ByteCount, KeyRange, Relation};
 use super::layer_reader::JobLayerReader;
 use super::relation_of;
 use super::span_writer::SpanWriter;
-use crate::bounds::{MANIFEST_DEADLINE, STORE_DEADLINE};
 use crate::task::context::{TaskContext, part_limit};
 use crate::task::halt::Halt;
+use crate::task::layers::job_layers;
 use crate::task::plan_batches::PlanBatches;
 
 /// A span for each database that the last of the merged layers has, or was made without.
 pub(super) async fn plan(context: &TaskContext, member: u32) -> Result<(), Halt> {
     let name = &context.member(member)?.name;
-    let loading = context.shared.layers.of_job(context);
-    let layers = context
-        .read("reading the manifests", MANIFEST_DEADLINE, loading)
-        .await?;
+    let layers = job_layers(context).await?;
     let manifests = layers.layers.iter().map(|layer| &layer.manifest);
     let newest = manifests.clone().next_back();
     let held = newest.and_then(|manifest| {
@@ -53,10 +50,7 @@ pub(super) async fn run(
     let source = context.logged(spec.kind, span.member)?;
     let database = relation_of(span)?;
     let layer_reader = JobLayerReader::of(context, &member).await?;
-    let opening = context.collection_for(span.member);
-    let store = context
-        .write("opening the collection", STORE_DEADLINE, opening)
-        .await?;
+    let store = context.collection_for(span.member).await?;
     let doing = format!("merging the layers of {} of member {member}", database.name);
     let notes = Notes::default();
     let mut layer_writer =
@@ -67,14 +61,7 @@ pub(super) async fn run(
     };
     let writing = layer_writer.writing();
     let merging = source.compact(&compaction, database, &layer_reader, &mut layer_writer);
-    let outcome = match context.drive(&doing, &writing, merging).await {
-        Ok(found) => {
-            let writing = layer_writer.writing();
-            context
-                .drive(&doing, &writing, layer_writer.settle(found))
-                .await
-        }
-        Err(halt) => Err(halt),
-    };
+    let found = context.drive(&doing, &writing, merging).await;
+    let outcome = layer_writer.end_settling(context, &doing, found).await;
     layer_writer.conclude(outcome)
 }

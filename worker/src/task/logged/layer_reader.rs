@@ -19,7 +19,7 @@ use crate::core::Core;
 use crate::task::activity::Activity;
 use crate::task::context::{TaskContext, part_limit};
 use crate::task::halt::Halt;
-use crate::task::layers::JobLayers;
+use crate::task::layers::{JobLayers, job_layers};
 use crate::task::restore_plan::restore_member;
 
 /// The layers of a job, as one member reads them.
@@ -34,10 +34,7 @@ pub(super) struct JobLayerReader {
 
 impl JobLayerReader {
     pub(super) async fn of(context: &TaskContext, member: &MemberName) -> Result<Self, Halt> {
-        let loading = context.shared.layers.of_job(context);
-        let layers = context
-            .read("reading the manifests", MANIFEST_DEADLINE, loading)
-            .await?;
+        let layers = job_layers(context).await?;
         Ok(Self {
             layers,
             member: member.clone(),

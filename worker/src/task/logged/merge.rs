@@ -3,8 +3,8 @@
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use holdfast_collection::CollectionStore;
-use holdfast_format::{Change, Entry};
-use holdfast_source::{Change as RowChange, Row, RowBatch};
+use holdfast_format::Entry;
+use holdfast_source::RowBatch;
 use holdfast_types::{ErrorCode, Fault, KeyRange, LayerPath, ObjectRef};
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -13,6 +13,7 @@ use super::listing::LayerMember;
 use crate::agent::Gate;
 use crate::bounds::{KEYS_AHEAD, MERGE_BATCH, MERGED_RUNS};
 use crate::task::layers::JobLayers;
+use crate::task::merge_reader::into_row;
 
 /// Objects that do not overlap, in the order of their keys: one of them is open at a time.
 struct ObjectRun {
@@ -165,16 +166,5 @@ impl ObjectRun {
             self.open = Some(opened.read(range.clone()));
         }
         Ok(())
-    }
-}
-
-fn into_row(entry: Entry) -> Row {
-    Row {
-        key: entry.key,
-        position: entry.position,
-        change: match entry.change {
-            Change::Put(value) => RowChange::Put(value),
-            Change::Delete => RowChange::Delete,
-        },
     }
 }

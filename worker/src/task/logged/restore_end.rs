@@ -1,7 +1,6 @@
 //! The end of a restore on one member: it becomes visible, or goes.
 
-use holdfast_proto::LeaseReportBody;
-use holdfast_types::{RestoreSpec, RowCount};
+use holdfast_types::RestoreSpec;
 
 use super::layer_reader::restore_of;
 use super::noting::noting;
@@ -21,11 +20,7 @@ pub(super) async fn finish(
     let finishing = source.finish_restore(&restore, &layer_reader);
     let finishing = context.write(&doing, LOGGED_DEADLINE, finishing);
     let sum = noting(context, &restore.notes, &doing, finishing).await?;
-    let body = LeaseReportBody::Done {
-        rows: sum.rows,
-        fingerprint: Some(sum.digest),
-    };
-    context.report(&context.reporter(), body).await
+    context.report_done(Some(sum)).await
 }
 
 pub(super) async fn revert(
@@ -38,9 +33,5 @@ pub(super) async fn revert(
     let doing = format!("undoing the restore on member {name}");
     let discarding = source.discard_restore(context.lease().task.job);
     context.write(&doing, LOGGED_DEADLINE, discarding).await?;
-    let body = LeaseReportBody::Done {
-        rows: RowCount(0),
-        fingerprint: None,
-    };
-    context.report(&context.reporter(), body).await
+    context.report_done(None).await
 }

@@ -7,7 +7,6 @@ use super::layer_reader::backup_of;
 use super::noting::noting;
 use super::relation_of;
 use super::span_writer::SpanWriter;
-use crate::bounds::STORE_DEADLINE;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 
@@ -20,10 +19,7 @@ pub(super) async fn run(
     let source = context.logged(spec.kind, span.member)?;
     let relation = relation_of(span)?;
     let backup = backup_of(context, spec, span.member).await?;
-    let opening = context.collection_for(span.member);
-    let store = context
-        .write("opening the collection", STORE_DEADLINE, opening)
-        .await?;
+    let store = context.collection_for(span.member).await?;
     let doing = format!("settling {} of member {member}", relation.name);
     let notes = &backup.notes;
     let mut layer_writer =
@@ -32,14 +28,7 @@ pub(super) async fn run(
     // A settling span reports nothing before its end, so that notes can be told meanwhile.
     let settling = source.settle(&backup, relation, &span.planned, &mut layer_writer);
     let settling = context.drive(&doing, &writing, settling);
-    let outcome = match noting(context, notes, &doing, settling).await {
-        Ok(found) => {
-            let writing = layer_writer.writing();
-            context
-                .drive(&doing, &writing, layer_writer.settle(found))
-                .await
-        }
-        Err(halt) => Err(halt),
-    };
+    let found = noting(context, notes, &doing, settling).await;
+    let outcome = layer_writer.end_settling(context, &doing, found).await;
     layer_writer.conclude(outcome)
 }

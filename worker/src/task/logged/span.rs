@@ -6,7 +6,6 @@ use holdfast_types::BackupSpec;
 use super::layer_reader::backup_of;
 use super::relation_of;
 use super::span_writer::SpanWriter;
-use crate::bounds::STORE_DEADLINE;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 
@@ -20,10 +19,7 @@ pub(super) async fn run(
     let relation = relation_of(span)?;
     let range = context.open_range(&span.frontier, &span.end)?;
     let backup = backup_of(context, spec, span.member).await?;
-    let opening = context.collection_for(span.member);
-    let store = context
-        .write("opening the collection", STORE_DEADLINE, opening)
-        .await?;
+    let store = context.collection_for(span.member).await?;
     let doing = format!("reading {} of member {member}", relation.name);
     let notes = &backup.notes;
     let mut layer_writer =

@@ -64,8 +64,19 @@ impl SpanWriter {
         self.objects.writing()
     }
 
+    /// Commits the last checkpoint of a settling span, if the source has settled the database.
+    pub(super) async fn end_settling(
+        &mut self,
+        context: &TaskContext,
+        doing: &str,
+        found: Result<SettledDatabase, Halt>,
+    ) -> Result<(), Halt> {
+        let writing = self.writing();
+        context.drive(doing, &writing, self.settle(found?)).await
+    }
+
     /// The last checkpoint of a settling span.
-    pub(super) async fn settle(&mut self, found: SettledDatabase) -> Result<(), Fault> {
+    async fn settle(&mut self, found: SettledDatabase) -> Result<(), Fault> {
         self.checkpoints.enter()?;
         let outcome = self.commit_settled(found).await;
         self.checkpoints.leave(outcome)
