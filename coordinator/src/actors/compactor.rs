@@ -2,15 +2,14 @@
 //!
 //! Which ones is a function of the chain, so a leader that has forgotten what it looked at looks again, and finds the same or nothing.
 
-use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use holdfast_ledger::{Ledger, ScheduleRecord, Setting};
-use holdfast_node::{Backoff, Supervised, supervise};
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, Fault, JobId, ScheduleId, ScheduledLayer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::location::written;
@@ -20,69 +19,30 @@ use crate::submit::submit_due_compaction;
 /// How often it is looked for runs that have ended. Nobody waits for it.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// The compactor, alive as long as this is.
-pub(crate) struct Compactor {
-    _actor: Supervised<CompactorActor>,
-}
-
-impl Compactor {
-    /// Starts the compactor of a leader term.
-    pub(crate) fn start(core: Arc<Core>, term: Arc<LeaderTerm>) -> Self {
-        let over = term.over.clone();
-        Self {
-            _actor: supervise("compactor", Backoff::default(), over, move || {
-                CompactorActor {
-                    core: Arc::clone(&core),
-                    term: Arc::clone(&term),
-                    seen: BTreeMap::new(),
-                }
-            }),
+/// Starts the compactor of a leader term.
+pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
+    TermLoop::start("compactor", core, term, |core, _| async move {
+        let mut seen = BTreeMap::new();
+        loop {
+            submit_due(&core, &mut seen).await;
+            tokio::time::sleep(LOOK).await;
         }
-    }
+    })
 }
 
-/// Submits the compactions that are due.
-struct CompactorActor {
-    core: Arc<Core>,
-    term: Arc<LeaderTerm>,
-    /// The run of each schedule after which its chain was looked at.
-    seen: BTreeMap<ScheduleId, JobId>,
-}
-
-impl Actor for CompactorActor {
-    type Context = Context<Self>;
-
-    fn started(&mut self, context: &mut Context<Self>) {
-        crate::core::stop_when_over(&self.term, context);
-        self.look(context);
-    }
-}
-
-impl CompactorActor {
-    fn look(&mut self, context: &mut Context<Self>) {
-        let (least, runs) = self.core.replica.read(|ledger| {
-            let least = ledger.settings().get(Setting::CompactAfter);
-            let runs =
-                ended_runs(ledger).filter(|run| self.seen.get(&run.record.id) != Some(&run.job));
-            let runs: Vec<SuccessfulRun> = runs.filter(|_| least > 0).collect();
-            (usize::try_from(least).unwrap_or(usize::MAX), runs)
-        });
-        let core = Arc::clone(&self.core);
-        let work = async move {
-            let mut seen = Vec::new();
-            for run in runs {
-                if run.is_settled(&core, least).await {
-                    seen.push((run.record.id, run.job));
-                }
-            }
-            seen
-        };
-        context.spawn(work.into_actor(self).map(
-            |seen, actor: &mut Self, context: &mut Context<Self>| {
-                actor.seen.extend(seen);
-                context.run_later(LOOK, Self::look);
-            },
-        ));
+/// Submits the compactions that are due. `seen` has the last run of each schedule whose chain was
+/// examined.
+async fn submit_due(core: &Core, seen: &mut BTreeMap<ScheduleId, JobId>) {
+    let (least, runs) = core.replica.read(|ledger| {
+        let least = ledger.settings().get(Setting::CompactAfter);
+        let runs = ended_runs(ledger).filter(|run| seen.get(&run.record.id) != Some(&run.job));
+        let runs: Vec<SuccessfulRun> = runs.filter(|_| least > 0).collect();
+        (usize::try_from(least).unwrap_or(usize::MAX), runs)
+    });
+    for run in runs {
+        if run.is_settled(core, least).await {
+            seen.insert(run.record.id, run.job);
+        }
     }
 }
 

@@ -4,13 +4,12 @@
 //! between leaves a job under the expiry's own request key, which the next leader finds instead of making another. One collection is looked at
 //! after the other, and no two such jobs are under way in one.
 
-use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
-use holdfast_node::{Backoff, Supervised, supervise};
 use holdfast_types::ScheduleId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::retention::{ExpiryOutcome, due_expiries};
@@ -20,55 +19,18 @@ const LOOK: Duration = Duration::from_secs(1);
 /// The backoff between two tries.
 const REST: Duration = Duration::from_secs(15);
 
-/// The expiry clock, alive as long as this is.
-pub(crate) struct ExpiryClock {
-    _actor: Supervised<ExpiryClockActor>,
-}
-
-impl ExpiryClock {
-    /// Starts the expiry clock of a leader term.
-    pub(crate) fn start(core: Arc<Core>, term: Arc<LeaderTerm>) -> Self {
-        let over = term.over.clone();
-        Self {
-            _actor: supervise("expiry clock", Backoff::default(), over, move || {
-                ExpiryClockActor {
-                    core: Arc::clone(&core),
-                    term: Arc::clone(&term),
-                }
-            }),
-        }
-    }
-}
-
-/// Starts the expiry of chains that their schedules no longer keep.
-struct ExpiryClockActor {
-    core: Arc<Core>,
-    term: Arc<LeaderTerm>,
-}
-
 /// When each schedule's unfinished expiry was last tried, on the monotonic clock.
 type ExpiryAttempts = BTreeMap<ScheduleId, Duration>;
 
-impl Actor for ExpiryClockActor {
-    type Context = Context<Self>;
-
-    fn started(&mut self, context: &mut Context<Self>) {
-        crate::core::stop_when_over(&self.term, context);
-        self.look(ExpiryAttempts::new(), context);
-    }
-}
-
-impl ExpiryClockActor {
-    /// Does what is due, then looks again in a while.
-    fn look(&mut self, tries: ExpiryAttempts, context: &mut Context<Self>) {
-        let work = do_what_is_due(Arc::clone(&self.core), tries);
-        let work = work
-            .into_actor(self)
-            .map(|tries, _, context: &mut Context<Self>| {
-                context.run_later(LOOK, |actor, context| actor.look(tries, context));
-            });
-        context.spawn(work);
-    }
+/// Starts the expiry clock of a leader term.
+pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
+    TermLoop::start("expiry clock", core, term, |core, _| async move {
+        let mut tries = ExpiryAttempts::new();
+        loop {
+            tries = do_what_is_due(Arc::clone(&core), tries).await;
+            tokio::time::sleep(LOOK).await;
+        }
+    })
 }
 
 async fn do_what_is_due(core: Arc<Core>, before: ExpiryAttempts) -> ExpiryAttempts {

@@ -18,19 +18,16 @@ use std::time::Duration;
 use tokio_stream::wrappers::WatchStream;
 
 use crate::actors::committer::Committer;
-use crate::actors::compactor::Compactor;
 use crate::actors::dispatcher::Dispatcher;
 use crate::actors::effect_runner::{EffectHandler, EffectRunner};
 use crate::actors::expirer::Expirer;
-use crate::actors::expiry_clock::ExpiryClock;
 use crate::actors::finisher::{Finish, Finisher};
 use crate::actors::hold_keeper::{HoldChange, HoldKeeper, MemberHold};
 use crate::actors::hold_watch::HoldWatch;
-use crate::actors::lease_keeper::LeaseKeeper;
-use crate::actors::outage_watch::OutageWatch;
-use crate::actors::schedule_clock::ScheduleClock;
 use crate::actors::starter::Starter;
-use crate::actors::sweeper::{Retention, Sweeper};
+use crate::actors::sweeper::{self, Sweeper};
+use crate::actors::term_loop::TermLoop;
+use crate::actors::{compactor, expiry_clock, lease_keeper, outage_watch, schedule_clock};
 use crate::api::ensure_identity;
 use crate::core::Core;
 use crate::job_log::JobLog;
@@ -110,12 +107,7 @@ struct LeaderTasks {
     stops: BTreeMap<(TaskId, Epoch), StopNotice>,
     jobs: JobLog,
     _hold_watch: HoldWatch,
-    _lease_keeper: LeaseKeeper,
-    _outage_watch: OutageWatch,
-    _retention: Retention,
-    _schedule_clock: ScheduleClock,
-    _expiry_clock: ExpiryClock,
-    _compactor: Compactor,
+    _loops: Vec<TermLoop>,
 }
 
 impl LeaderTasks {
@@ -131,13 +123,7 @@ impl LeaderTasks {
             committer,
         });
         let (dispatch_core, dispatch_term) = both();
-        let (lease_core, lease_term) = both();
-        let (outage_core, outage_term) = both();
-        let (retention_core, retention_term) = both();
         let (watch_core, watch_term) = both();
-        let (clock_core, clock_term) = both();
-        let (expiry_core, expiry_term) = both();
-        let (compactor_core, compactor_term) = both();
         Self {
             dispatcher: Dispatcher::start(dispatch_core, dispatch_term),
             starts: runner("starter", core, &term, Starter::new),
@@ -148,12 +134,14 @@ impl LeaderTasks {
             stops: BTreeMap::new(),
             jobs: JobLog::begin(core),
             _hold_watch: HoldWatch::start(watch_core, watch_term),
-            _lease_keeper: LeaseKeeper::start(lease_core, lease_term),
-            _outage_watch: OutageWatch::start(outage_core, outage_term),
-            _retention: Retention::start(retention_core, retention_term),
-            _schedule_clock: ScheduleClock::start(clock_core, clock_term),
-            _expiry_clock: ExpiryClock::start(expiry_core, expiry_term),
-            _compactor: Compactor::start(compactor_core, compactor_term),
+            _loops: vec![
+                lease_keeper::start(core, &term),
+                outage_watch::start(core, &term),
+                sweeper::start_retention(core, &term),
+                schedule_clock::start(core, &term),
+                expiry_clock::start(core, &term),
+                compactor::start(core, &term),
+            ],
             term,
         }
     }

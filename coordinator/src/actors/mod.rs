@@ -28,3 +28,4 @@ pub(crate) mod outage_watch;
 pub(crate) mod schedule_clock;
 pub(crate) mod starter;
 pub(crate) mod sweeper;
+pub(crate) mod term_loop;

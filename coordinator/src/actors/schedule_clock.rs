@@ -11,10 +11,8 @@
 //!
 //! A chain that has ended is followed by a full at once, and incrementals that are due until then are left out.
 
-use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures::{StreamExt, stream};
 use holdfast_ledger::{Action, Outcome, RunDecision, ScheduleRecord};
-use holdfast_node::{Backoff, Supervised, supervise};
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
 use holdfast_types::mutant::{self, Promise};
@@ -26,6 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::schedule::cron::Cron;
@@ -41,55 +40,18 @@ const AT_ONCE: usize = 8;
 /// The backoff between two tries.
 const REST: Duration = Duration::from_secs(10);
 
-/// The schedule clock, alive as long as this is.
-pub(crate) struct ScheduleClock {
-    _actor: Supervised<ScheduleClockActor>,
-}
-
-impl ScheduleClock {
-    /// Starts the schedule clock of a leader term.
-    pub(crate) fn start(core: Arc<Core>, term: Arc<LeaderTerm>) -> Self {
-        let over = term.over.clone();
-        let tries = Arc::new(RunAttempts::default());
-        Self {
-            _actor: supervise("schedule clock", Backoff::default(), over, move || {
-                ScheduleClockActor {
-                    core: Arc::clone(&core),
-                    term: Arc::clone(&term),
-                    tries: Arc::clone(&tries),
-                }
-            }),
+/// Starts the schedule clock of a leader term.
+pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
+    let tries = Arc::new(RunAttempts::default());
+    TermLoop::start("schedule clock", core, term, move |core, _| {
+        let tries = Arc::clone(&tries);
+        async move {
+            loop {
+                do_what_is_due(Arc::clone(&core), Arc::clone(&tries)).await;
+                tokio::time::sleep(LOOK).await;
+            }
         }
-    }
-}
-
-/// Submits the backups that are due.
-struct ScheduleClockActor {
-    core: Arc<Core>,
-    term: Arc<LeaderTerm>,
-    tries: Arc<RunAttempts>,
-}
-
-impl Actor for ScheduleClockActor {
-    type Context = Context<Self>;
-
-    fn started(&mut self, context: &mut Context<Self>) {
-        crate::core::stop_when_over(&self.term, context);
-        self.look(context);
-    }
-}
-
-impl ScheduleClockActor {
-    /// Does what is due, then looks again in a while.
-    fn look(&mut self, context: &mut Context<Self>) {
-        let work = do_what_is_due(Arc::clone(&self.core), Arc::clone(&self.tries));
-        let work = work
-            .into_actor(self)
-            .map(|(), _, context: &mut Context<Self>| {
-                context.run_later(LOOK, Self::look);
-            });
-        context.spawn(work);
-    }
+    })
 }
 
 /// When runs that could not be submitted were last tried, on the monotonic clock.

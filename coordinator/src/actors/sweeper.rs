@@ -4,17 +4,16 @@
 //! and from when this leader first sees it the time passes in which a worker that was cut off stops itself, and in which a manifest
 //! that another leader had begun to write may still arrive.
 
-use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures::future::LocalBoxFuture;
 use holdfast_collection::{Claim, CollectionStore};
 use holdfast_ledger::{Action, Setting};
-use holdfast_node::{Backoff, Supervised, supervise};
 use holdfast_types::{BackupSpec, ErrorCode, Fault, JobId, JobSpec, JobState, Millis};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::effect_runner::{EffectError, EffectHandler};
+use super::term_loop::TermLoop;
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::envelope;
 use crate::leader_term::LeaderTerm;
@@ -163,56 +162,19 @@ async fn note_layer(
     Ok(core.replica.make(action).await?)
 }
 
-/// Forgets jobs that have been over for longer than they are kept. Alive as long as this is.
-pub(crate) struct Retention {
-    _actor: Supervised<RetentionActor>,
-}
-
-impl Retention {
-    /// Starts the retention of a leader term.
-    pub(crate) fn start(core: Arc<Core>, term: Arc<LeaderTerm>) -> Self {
-        let over = term.over.clone();
-        Self {
-            _actor: supervise("retention", Backoff::default(), over, move || {
-                RetentionActor {
-                    core: Arc::clone(&core),
-                    term: Arc::clone(&term),
-                }
-            }),
+/// Starts the loop that forgets finished jobs once their retention has passed.
+pub(crate) fn start_retention(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
+    TermLoop::start("retention", core, term, |core, _| async move {
+        loop {
+            if let Err(fault) = forget(&core).await {
+                tracing::debug!(%fault, "old jobs not forgotten yet");
+            }
+            tokio::time::sleep(RETENTION_PAUSE).await;
         }
-    }
+    })
 }
 
-/// See [`Retention`].
-struct RetentionActor {
-    core: Arc<Core>,
-    term: Arc<LeaderTerm>,
-}
-
-impl Actor for RetentionActor {
-    type Context = Context<Self>;
-
-    fn started(&mut self, context: &mut Context<Self>) {
-        crate::core::stop_when_over(&self.term, context);
-        self.look(context);
-    }
-}
-
-impl RetentionActor {
-    fn look(&mut self, context: &mut Context<Self>) {
-        let work = forget(Arc::clone(&self.core)).into_actor(self).map(
-            |result, _, context: &mut Context<Self>| {
-                if let Err(fault) = result {
-                    tracing::debug!(%fault, "old jobs not forgotten yet");
-                }
-                context.run_later(RETENTION_PAUSE, Self::look);
-            },
-        );
-        context.spawn(work);
-    }
-}
-
-async fn forget(core: Arc<Core>) -> Result<(), Fault> {
+async fn forget(core: &Core) -> Result<(), Fault> {
     let now = core.env.clock.now();
     let jobs: Vec<JobId> = core.replica.read(|ledger| {
         let kept = Millis(ledger.settings().get(Setting::JobRetention));
