@@ -24,4 +24,5 @@ pub use retry::{ClientOptions, MAX_ADDRESSES};
 pub use schedule_names::{find_schedules, schedule_to_run};
 pub use times::ago;
 pub use verifiers::{Credential, Verifiers};
+pub use watch::is_terminal;
 pub use zone::Zone;

@@ -21,8 +21,9 @@ struct JobWatch {
     over: bool,
 }
 
-/// Whether a job in the state of this name can still change; a state of a newer release can.
-pub(crate) fn is_terminal(state: &str) -> bool {
+/// Whether the state of this name is final. A state of a newer release counts as not final.
+#[must_use]
+pub fn is_terminal(state: &str) -> bool {
     JobState::ALL
         .iter()
         .any(|known| known.is_terminal() && known.as_str() == state)

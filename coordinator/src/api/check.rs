@@ -21,8 +21,6 @@ use crate::submit::{read_target, restore_spec, whole_chain_spec};
 const AT_ONCE: usize = 8;
 /// For all members of a request. Longer than a worker takes for one, shorter than a client waits.
 const ALL_TIMEOUT: Duration = Duration::from_secs(50);
-/// For the leader's answer to a request that is passed on to it.
-pub(super) const PASSED_TIMEOUT: Duration = Duration::from_secs(55);
 /// Bytes of reports in one answer: a message holds them, and what is around them.
 const REPORT_BYTES: usize = 12 << 20;
 

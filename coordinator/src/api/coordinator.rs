@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::job_filter::JobFilter;
 use super::job_view::{ViewContext, job_view, listed_view};
-use super::passing::LeaderChannel;
+use super::passing::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::{
     check, cluster, collections, connections, holds, keys, protection, residency, users, watch,
 };
@@ -66,6 +66,7 @@ impl Coordinator {
     /// Asks the leader, if it is another node; `None` if this node has to answer by itself.
     pub(super) async fn ask<Q, A, F>(
         &self,
+        limit: Duration,
         question: Q,
         call: impl FnOnce(
             v1::control_client::ControlClient<tonic::transport::Channel>,
@@ -75,23 +76,10 @@ impl Coordinator {
     where
         F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
     {
-        self.leader.as_ref()?.ask(&self.core, question, call).await
-    }
-
-    /// The same for what the leader has workers do first.
-    pub(super) async fn ask_longer<Q, A, F>(
-        &self,
-        question: Q,
-        call: impl FnOnce(
-            v1::control_client::ControlClient<tonic::transport::Channel>,
-            tonic::Request<Q>,
-        ) -> F,
-    ) -> Option<Result<A, Fault>>
-    where
-        F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
-    {
-        let (leader, limit) = (self.leader.as_ref()?, check::PASSED_TIMEOUT);
-        leader.ask_within(&self.core, limit, question, call).await
+        self.leader
+            .as_ref()?
+            .ask(&self.core, limit, question, call)
+            .await
     }
 
     /// This node's own view of a job.
@@ -235,7 +223,7 @@ impl ControlApi for Coordinator {
     async fn get_job(&self, job: u64) -> Result<v1::Job, Fault> {
         let question = v1::GetJobRequest { job };
         let answer = self
-            .ask(question, |mut client, request| async move {
+            .ask(ANSWER_TIMEOUT, question, |mut client, request| async move {
                 client.get_job(request).await
             })
             .await;
@@ -248,7 +236,7 @@ impl ControlApi for Coordinator {
     async fn list_jobs(&self, request: v1::ListJobsRequest) -> Result<v1::ListJobsResponse, Fault> {
         let filter = JobFilter::read(&request)?;
         let answer = self
-            .ask(request, |mut client, request| async move {
+            .ask(ANSWER_TIMEOUT, request, |mut client, request| async move {
                 client.list_jobs(request).await
             })
             .await;
@@ -373,9 +361,11 @@ impl ControlApi for Coordinator {
         request: v1::CheckSourceRequest,
     ) -> Result<v1::CheckSourceResponse, Fault> {
         let asked = self
-            .ask_longer(request.clone(), |mut client, request| async move {
-                client.check_source(request).await
-            })
+            .ask(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, request| async move { client.check_source(request).await },
+            )
             .await;
         if let Some(answer) = asked {
             return answer;
@@ -388,9 +378,11 @@ impl ControlApi for Coordinator {
         request: v1::SubmitRestoreRequest,
     ) -> Result<v1::CheckRestoreResponse, Fault> {
         let asked = self
-            .ask_longer(request.clone(), |mut client, request| async move {
-                client.check_restore(request).await
-            })
+            .ask(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, request| async move { client.check_restore(request).await },
+            )
             .await;
         if let Some(answer) = asked {
             return answer;
@@ -403,9 +395,11 @@ impl ControlApi for Coordinator {
         request: v1::ShowBackupRequest,
     ) -> Result<v1::ShowDefinitionsResponse, Fault> {
         let asked = self
-            .ask_longer(request.clone(), |mut client, request| async move {
-                client.show_definitions(request).await
-            })
+            .ask(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, request| async move { client.show_definitions(request).await },
+            )
             .await;
         if let Some(answer) = asked {
             return answer;
@@ -435,9 +429,11 @@ impl ControlApi for Coordinator {
         request: v1::CheckConnectionRequest,
     ) -> Result<v1::CheckConnectionResponse, Fault> {
         let asked = self
-            .ask_longer(request.clone(), |mut client, request| async move {
-                client.check_connection(request).await
-            })
+            .ask(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, request| async move { client.check_connection(request).await },
+            )
             .await;
         if let Some(answer) = asked {
             return answer;
@@ -528,6 +524,7 @@ impl ControlApi for Coordinator {
     async fn cluster_status(&self) -> Result<v1::ClusterStatusResponse, Fault> {
         let leaders = self
             .ask(
+                ANSWER_TIMEOUT,
                 v1::ClusterStatusRequest {},
                 |mut client, request| async move { client.cluster_status(request).await },
             )

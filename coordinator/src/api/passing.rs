@@ -19,7 +19,9 @@ use crate::core::Core;
 pub const PASSED_ON: &str = "holdfast-passed-on";
 
 /// For the leader's answer. Shorter than any client waits: there is time left to answer from this node's own state.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// For the leader's answer to a request that needs workers. Longer than the leader waits for them.
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(55);
 
 /// The cached gRPC channel to the leader.
 #[derive(Debug, Default)]
@@ -28,19 +30,6 @@ pub(crate) struct LeaderChannel(Mutex<Option<(String, Channel)>>);
 impl LeaderChannel {
     /// Asks the leader, if it is another node and can be reached. `None` if this node has to answer by itself.
     pub(crate) async fn ask<Q, A, F>(
-        &self,
-        core: &Core,
-        question: Q,
-        call: impl FnOnce(ControlClient<Channel>, Request<Q>) -> F,
-    ) -> Option<Result<A, Fault>>
-    where
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
-        self.ask_within(core, ANSWER_TIMEOUT, question, call).await
-    }
-
-    /// The same within another time.
-    pub(crate) async fn ask_within<Q, A, F>(
         &self,
         core: &Core,
         limit: Duration,

@@ -4,6 +4,7 @@ use holdfast_proto::v1;
 use holdfast_types::Fault;
 
 use super::coordinator::Coordinator;
+use super::passing::CHECK_TIMEOUT;
 use crate::submit;
 
 impl Coordinator {
@@ -20,9 +21,11 @@ impl Coordinator {
                 request.request_key = format!("auto-{a:016x}{b:016x}");
             }
             let asked = self
-                .ask_longer(request.clone(), |mut client, request| async move {
-                    client.submit_restore(request).await
-                })
+                .ask(
+                    CHECK_TIMEOUT,
+                    request.clone(),
+                    |mut client, request| async move { client.submit_restore(request).await },
+                )
                 .await;
             if let Some(answer) = asked {
                 return answer;

@@ -5,15 +5,16 @@
 //! was shown is shown.
 
 use futures::StreamExt;
-use holdfast_client::JobStream;
+use holdfast_client::{JobStream, is_terminal};
 use holdfast_ledger::Ledger;
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, JobId, JobState};
+use holdfast_types::{ErrorCode, Fault, JobId};
 use std::time::Duration;
 use tokio::sync::watch;
 use tonic::Streaming;
 
 use super::Coordinator;
+use super::passing::ANSWER_TIMEOUT;
 
 /// Between two views: whoever watches sees ten a second at most.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
@@ -133,7 +134,7 @@ impl WatchState {
         let question = v1::GetJobRequest { job: self.job.0 };
         let stream = self
             .api
-            .ask(question, |mut client, request| async move {
+            .ask(ANSWER_TIMEOUT, question, |mut client, request| async move {
                 client.watch_job(request).await
             })
             .await;
@@ -178,10 +179,4 @@ fn timeless(job: &v1::Job) -> v1::Job {
         hold_age_seconds: 0.0,
         ..job.clone()
     }
-}
-
-fn is_terminal(state: &str) -> bool {
-    JobState::ALL
-        .iter()
-        .any(|known| known.is_terminal() && known.as_str() == state)
 }
