@@ -5,8 +5,9 @@
 
 use bytes::Bytes;
 use holdfast_format::Manifest;
-use holdfast_types::mutant::{self, Promise};
-use holdfast_types::{ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath, Locality, Tier};
+use holdfast_types::{
+    ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath, Locality, Tier, fail_point,
+};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OnceCell;
@@ -125,7 +126,7 @@ impl CollectionStore {
         }
         let found = place
             .most_specific(tiers.iter())
-            .filter(|_| !mutant::is_broken(Promise::DataStaysAtHome));
+            .filter(|_| !fail_point::is_active("misplaces-data"));
         self.numbered(found.map_or(0, |at| at + 1))
     }
 

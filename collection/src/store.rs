@@ -4,8 +4,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_env::Env;
 use holdfast_format::{Envelope, FramedObject, Manifest};
-use holdfast_types::mutant::{self, Promise};
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hasher};
+use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hasher, fail_point};
 use object_store::path::Path;
 use object_store::{
     Attribute, Attributes, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
@@ -479,7 +478,7 @@ impl CollectionStore {
         let put = self
             .retrying(|| {
                 let options = PutOptions {
-                    mode: match mutant::is_broken(Promise::WrittenOnce) {
+                    mode: match fail_point::is_active("overwrites") {
                         true => PutMode::Overwrite,
                         false => PutMode::Create,
                     },

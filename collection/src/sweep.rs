@@ -2,8 +2,7 @@
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_format::Layer;
-use holdfast_types::mutant::{self, Promise};
-use holdfast_types::{ByteCount, Fault, JobId, LayerPath};
+use holdfast_types::{ByteCount, Fault, JobId, LayerPath, fail_point};
 use object_store::path::Path;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -46,7 +45,7 @@ impl CollectionStore {
     pub async fn sweep_layer(&self, path: &LayerPath, claim: Claim) -> Result<SweepReport, Fault> {
         let layer = self.find_layer(path).await?;
         let keep = match &layer {
-            Some(_) if mutant::is_broken(Promise::NamedIsKept) => LiveObjects::default(),
+            Some(_) if fail_point::is_active("sweeps-anything") => LiveObjects::default(),
             Some(layer) => self.named(layer).await?,
             None => LiveObjects::default(),
         };

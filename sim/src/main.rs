@@ -36,7 +36,7 @@ use clap::{Args, Parser, Subcommand};
 use std::process::ExitCode;
 
 use clap::ValueEnum;
-use holdfast_types::mutant::break_promise;
+use holdfast_types::fail_point;
 use mutant::Mutant;
 use outcome::Failure;
 use scenario::Scenario;
@@ -325,8 +325,8 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
         trace::echo();
     }
     let config = order.variant.config(seed);
-    if let Some(promise) = config.mutant.and_then(Mutant::promise) {
-        break_promise(promise);
+    if let Some(mutant) = config.mutant {
+        fail_point::activate(&mutant.name());
     }
     trace::event("driver", format_args!("{config}"));
     if output == Output::Text {

@@ -3,7 +3,6 @@
 
 use clap::ValueEnum;
 use holdfast_env::{BlockFile, Disk, MemoryDisk};
-use holdfast_types::mutant::Promise;
 use std::io;
 use std::sync::Arc;
 
@@ -90,22 +89,7 @@ impl Mutant {
         }
     }
 
-    /// The promise of production code that it breaks, if it is one of those.
-    pub(crate) fn promise(self) -> Option<Promise> {
-        match self {
-            Self::SweepsAnything => Some(Promise::NamedIsKept),
-            Self::ForgottenEffects => Some(Promise::OwedIsDone),
-            Self::Overwrites => Some(Promise::WrittenOnce),
-            Self::AcceptsStale => Some(Promise::StaleIsRefused),
-            Self::PausesAtOnce => Some(Promise::PausedIsQuiet),
-            Self::StopsUndrained => Some(Promise::WritesAreDrained),
-            Self::MisplacesData => Some(Promise::DataStaysAtHome),
-            Self::FiresTwice => Some(Promise::RunsAreOnce),
-            _ => None,
-        }
-    }
-
-    /// Its name on the command line.
+    /// Its name on the command line, and the name of its fail point if it is in production code.
     pub(crate) fn name(self) -> String {
         self.to_possible_value()
             .map(|value| value.get_name().to_owned())

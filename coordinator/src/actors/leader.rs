@@ -10,8 +10,7 @@ use actix::{
 use holdfast_ledger::{Effect, invariants};
 use holdfast_node::{Backoff, Supervised, supervise};
 use holdfast_proto::v1;
-use holdfast_types::mutant::{self, Promise};
-use holdfast_types::{Epoch, Incarnation, JobId, JobState, TaskId, WorkerId};
+use holdfast_types::{Epoch, Incarnation, JobId, JobState, TaskId, WorkerId, fail_point};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -432,7 +431,7 @@ impl LeaderActor {
     fn hand_out_effects(&mut self) {
         self.hand_out_due = false;
         if let Some(leader_tasks) = &mut self.leader_tasks {
-            if leader_tasks.term.number > 1 && mutant::is_broken(Promise::OwedIsDone) {
+            if leader_tasks.term.number > 1 && fail_point::is_active("forgotten-effects") {
                 return;
             }
             leader_tasks.hand_out_effects(&self.core);

@@ -4,8 +4,7 @@
 //! the margin. Both sides measure with their monotonic clocks, so that a jump of the wall clock ends nothing. A closed stream alone
 //! expires nobody: the worker may be on its way back.
 
-use holdfast_types::mutant::{self, Promise};
-use holdfast_types::{Incarnation, WorkerId};
+use holdfast_types::{Incarnation, WorkerId, fail_point};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,7 +61,7 @@ async fn expire(core: &Core, term: &LeaderTerm, silent: Vec<(WorkerId, Incarnati
                 continue;
             }
         }
-        if !mutant::is_broken(Promise::StaleIsRefused) {
+        if !fail_point::is_active("accepts-stale") {
             term.sessions.cut(&worker, incarnation);
             term.sessions.forget(&worker, incarnation);
         }

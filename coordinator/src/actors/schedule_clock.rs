@@ -15,10 +15,9 @@ use futures::{StreamExt, stream};
 use holdfast_ledger::{Action, Outcome, RunDecision, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
-use holdfast_types::mutant::{self, Promise};
 use holdfast_types::{
     ErrorCode, Fault, JobId, Millis, RequestKey, RunResult, ScheduleId, ScheduleVerb,
-    ScheduledLayer, Timestamp,
+    ScheduledLayer, Timestamp, fail_point,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -265,7 +264,7 @@ impl DueRun {
     /// The run's own: whoever submits it again gets the job that there is.
     fn request_key(&self, core: &Core) -> String {
         let key = RequestKey::of_run(self.record.id, self.due);
-        match mutant::is_broken(Promise::RunsAreOnce) {
+        match fail_point::is_active("fires-twice") {
             true => format!("{key}-{}", core.ids.next(core.env.clock.now())),
             false => key.to_string(),
         }

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_types::mutant::{self, Promise};
 use holdfast_types::{
     Epoch, ErrorCode, EventOutcome, Fault, IllegalTransition, JobEvent, JobId, JobKind, JobSpec,
-    JobState, Phase, TableName, Target,
+    JobState, Phase, TableName, Target, fail_point,
 };
 
 use super::Apply;
@@ -58,7 +57,7 @@ impl Apply<'_> {
                 moved
             }
             JobState::PauseRequested
-                if job.is_quiet() || mutant::is_broken(Promise::PausedIsQuiet) =>
+                if job.is_quiet() || fail_point::is_active("pauses-at-once") =>
             {
                 self.fired(id, JobEvent::Quiesced)
             }

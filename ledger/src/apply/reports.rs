@@ -23,10 +23,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_types::mutant::{self, Promise};
 use holdfast_types::{
     ControlVerb, Digest, Epoch, ErrorCode, Fault, Findings, JobEvent, JobId, JobKind, JobSpec,
-    JobState, RelationId, RowCount, SettledDatabase, TaskId,
+    JobState, RelationId, RowCount, SettledDatabase, TaskId, fail_point,
 };
 
 use super::Apply;
@@ -421,7 +420,7 @@ fn epoch_status(job: &Job, index: u32, epoch: Epoch) -> EpochStatus {
     }
     match job.tasks.work(index) {
         Some(work) if work.epoch == epoch && work.lease.is_some() => EpochStatus::Current,
-        Some(_) if mutant::is_broken(Promise::StaleIsRefused) => EpochStatus::Current,
+        Some(_) if fail_point::is_active("accepts-stale") => EpochStatus::Current,
         Some(work) if work.epoch == epoch => EpochStatus::Ended,
         Some(_) | None => EpochStatus::Stale,
     }

@@ -5,9 +5,9 @@ use holdfast_collection::CollectionStore;
 use holdfast_format::{DataKey, Envelope};
 use holdfast_proto::{Grant, Lease, LeaseReportBody, Work};
 use holdfast_source::{LoggedSource, Source};
-use holdfast_types::mutant::{self, Promise};
 use holdfast_types::{
     ChainKey, ErrorCode, Fault, KeyRange, MemberRecord, Party, RowSum, SealedBytes, SourceKind,
+    fail_point,
 };
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -95,7 +95,7 @@ impl TaskContext {
         let deadline = deadline.into();
         let drained = async {
             self.stop.cancelled().await;
-            if !mutant::is_broken(Promise::WritesAreDrained) {
+            if !fail_point::is_active("stops-undrained") {
                 tokio::time::sleep(STOP_DRAIN).await;
             }
         };
@@ -117,7 +117,7 @@ impl TaskContext {
         self.begin(doing)?;
         let stopped = async {
             self.stop.cancelled().await;
-            if !mutant::is_broken(Promise::WritesAreDrained) {
+            if !fail_point::is_active("stops-undrained") {
                 let _ = tokio::time::timeout(STOP_DRAIN, writing.write()).await;
             }
         };

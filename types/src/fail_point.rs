@@ -1,0 +1,38 @@
+//! Fail points: named places where the simulator can switch on a deliberate bug.
+//!
+//! The simulator owns the names (`sim/src/mutant.rs`), and `docs/SIMULATOR.md` lists them. Fail
+//! points work only in builds with debug assertions. In a release, [`is_active`] is the constant
+//! `false`, so the compiler removes the bugs.
+
+use std::sync::OnceLock;
+
+static ACTIVE: OnceLock<String> = OnceLock::new();
+
+/// Activates a fail point for the rest of this process. Only the simulator calls this.
+///
+/// # Panics
+/// If another fail point is already active.
+pub fn activate(name: &str) {
+    let active = ACTIVE.get_or_init(|| name.to_owned());
+    assert_eq!(active, name, "only one fail point can be active");
+}
+
+/// Whether the fail point with this name is active.
+#[inline]
+#[must_use]
+pub fn is_active(name: &str) -> bool {
+    cfg!(debug_assertions) && ACTIVE.get().is_some_and(|active| active == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fail_point_is_active_only_with_debug_assertions() {
+        assert!(!is_active("one"));
+        activate("one");
+        assert_eq!(is_active("one"), cfg!(debug_assertions));
+        assert!(!is_active("another"));
+    }
+}
