@@ -125,7 +125,8 @@ fn invalid(message: String) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_env::{Disk, MemoryDisk};
+    use holdfast_env::Disk;
+    use holdfast_env_testing::MemoryDisk;
     use proptest::prelude::*;
     use std::sync::Arc;
 

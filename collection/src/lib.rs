@@ -36,9 +36,6 @@ mod tuple_object;
 mod uri;
 mod verify;
 
-pub mod conformance;
-pub mod faulty;
-
 pub use backup_id::BackupId;
 pub use claim::Claim;
 pub use expiry::{ExpiryMark, ExpiryReport, UnfinishedLayer};

@@ -1,16 +1,15 @@
 //! Lists and chains of large collections: requests in proportion to what is shown.
 
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreOp};
 use holdfast_collection::{Claim, CollectionStore, CollectionUri, StoreProvider, SystemStores};
 use holdfast_env::Env;
 use holdfast_format::{LayerTotals, Manifest};
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreOp};
 use holdfast_types::{
-    ClusterId, Fault, Hlc, JobId, LayerPath, ParentLayer, SourceKind, Target, Timestamp,
-    full_subdir, incremental_subdir,
+    ClusterId, Hlc, JobId, LayerPath, ParentLayer, SourceKind, Target, Timestamp, full_subdir,
+    incremental_subdir,
 };
-use object_store::ObjectStore;
-use object_store::ObjectStoreExt;
 use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -34,19 +33,6 @@ impl FaultPlan for Counts {
     }
 }
 
-#[derive(Debug)]
-struct CountingStore {
-    inner: SystemStores,
-    counts: Arc<Counts>,
-}
-
-impl StoreProvider for CountingStore {
-    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
-        let plan = Arc::clone(&self.counts);
-        Ok(Arc::new(FaultyStore::new(self.inner.open(uri)?, plan)))
-    }
-}
-
 struct World {
     store: CollectionStore,
     counts: Arc<Counts>,
@@ -56,13 +42,10 @@ struct World {
 async fn world() -> World {
     let env = Env::system();
     let counts = Arc::<Counts>::default();
-    let provider = Arc::new(CountingStore {
-        inner: SystemStores::new(Arc::clone(&env.disk)),
-        counts: Arc::clone(&counts),
-    });
+    let inner = Arc::new(SystemStores::new(Arc::clone(&env.disk)));
+    let provider = FaultyStores::wrap(inner.clone(), counts.clone());
     let uri: CollectionUri = "memory://large".parse().expect("legal");
-    let raw = provider.inner.open(&uri).expect("opens");
-    let provider: Arc<dyn StoreProvider> = provider;
+    let raw = inner.open(&uri).expect("opens");
     let store = CollectionStore::open(&provider, &uri, &env)
         .await
         .expect("opens");

@@ -1,11 +1,9 @@
 //! The suite over every store of this build, working and failing.
 
-use holdfast_collection::conformance;
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_collection::{CollectionStore, CollectionUri, StoreProvider, SystemStores};
 use holdfast_env::Env;
-use holdfast_types::Fault;
-use object_store::ObjectStore;
+use holdfast_store_testing::conformance;
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,12 +12,17 @@ fn stores(env: &Env) -> Arc<dyn StoreProvider> {
     Arc::new(SystemStores::new(Arc::clone(&env.disk)))
 }
 
-async fn run(provider: Arc<dyn StoreProvider>, uri: &str, env: &Env) {
+async fn run(uri: &str, plan: Option<Arc<dyn FaultPlan>>, env: &Env) {
     let uri: CollectionUri = uri.parse().expect("a legal URI");
+    let mut provider = stores(env);
+    let raw = provider.open(&uri).expect("opens");
+    if let Some(plan) = plan {
+        provider = FaultyStores::wrap(provider, plan);
+    }
     let store = CollectionStore::open(&provider, &uri, env)
         .await
         .expect("opens");
-    if let Err(violation) = conformance::run(&store).await {
+    if let Err(violation) = conformance::run(&store, &*raw).await {
         panic!("{violation}");
     }
 }
@@ -27,7 +30,7 @@ async fn run(provider: Arc<dyn StoreProvider>, uri: &str, env: &Env) {
 #[tokio::test]
 async fn memory_keeps_every_promise() {
     let env = Env::system();
-    run(stores(&env), "memory://suite", &env).await;
+    run("memory://suite", None, &env).await;
 }
 
 #[tokio::test]
@@ -35,7 +38,7 @@ async fn a_directory_keeps_every_promise() {
     let env = Env::system();
     let directory = tempfile::tempdir().expect("a directory");
     let uri = format!("file://{}/collection", directory.path().display());
-    run(stores(&env), &uri, &env).await;
+    run(&uri, None, &env).await;
 }
 
 /// One operation in sixteen fails, drawn from a seed, in one of the ways that a store may fail for a moment.
@@ -69,30 +72,14 @@ impl FaultPlan for Sometimes {
     }
 }
 
-#[derive(Debug)]
-struct FaultyStores {
-    inner: Arc<dyn StoreProvider>,
-    plan: Arc<dyn FaultPlan>,
-}
-
-impl StoreProvider for FaultyStores {
-    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
-        let inner = self.inner.open(uri)?;
-        Ok(Arc::new(FaultyStore::new(inner, Arc::clone(&self.plan))))
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_failing_store_keeps_every_promise_too() {
     let env = Env::system();
     for seed in 0..4 {
-        let provider = Arc::new(FaultyStores {
-            inner: stores(&env),
-            plan: Arc::new(Sometimes {
-                seed,
-                count: AtomicU64::new(0),
-            }),
+        let plan = Arc::new(Sometimes {
+            seed,
+            count: AtomicU64::new(0),
         });
-        run(provider, "memory://suite", &env).await;
+        run("memory://suite", Some(plan), &env).await;
     }
 }

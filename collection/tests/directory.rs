@@ -7,7 +7,6 @@
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_collection::{
     Claim, CollectionStore, CollectionUri, DataName, Depth, PartName, StoreProvider, SystemStores,
     VerifyReport,
@@ -17,11 +16,11 @@ use holdfast_format::{
     CatalogFile, LayerTotals, Manifest, ManifestEntry, PartWriter, SpanFileOptions,
     SpanFileSummary, SpanFileWriter, TupleFileOptions, TupleFileWriter,
 };
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
 use holdfast_types::{
     ClusterId, Epoch, ErrorCode, Fault, Hlc, JobId, KeyRange, LayerPath, ObjectKind, ObjectRef,
     RelationId, RowCount, SourceKind, Target, TaskId, Timestamp, full_subdir,
 };
-use object_store::ObjectStore;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -349,23 +348,13 @@ impl FaultPlan for NoRoom {
     }
 }
 
-#[derive(Debug)]
-struct FullStores(SystemStores);
-
-impl StoreProvider for FullStores {
-    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
-        Ok(Arc::new(FaultyStore::new(
-            self.0.open(uri)?,
-            Arc::new(NoRoom),
-        )))
-    }
-}
-
 #[tokio::test]
 async fn a_full_store_says_so_at_once() {
     let env = Env::system();
-    let provider: Arc<dyn StoreProvider> =
-        Arc::new(FullStores(SystemStores::new(Arc::clone(&env.disk))));
+    let provider: Arc<dyn StoreProvider> = FaultyStores::wrap(
+        Arc::new(SystemStores::new(Arc::clone(&env.disk))),
+        Arc::new(NoRoom),
+    );
     let uri: CollectionUri = "memory://full".parse().expect("legal");
     let store = CollectionStore::open(&provider, &uri, &env)
         .await

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_collection::{
     Claim, CollectionStore, CollectionUri, DataName, Depth, ExpiryMark, ExpiryReport, Location,
     PartName, StoreProvider, SystemStores, VerifyReport,
@@ -12,6 +11,7 @@ use holdfast_format::{
     Layer, LayerTotals, Manifest, ManifestEntry, ManifestMember, PartWriter, SpanFileOptions,
     SpanFileWriter,
 };
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
 use holdfast_types::{
     ClusterId, Epoch, ErrorCode, Fault, Hlc, JobId, KeyRange, LayerPath, ParentLayer, RelationId,
     SourceKind, Target, TaskId, Timestamp, Window, full_subdir, incremental_subdir,
@@ -57,19 +57,6 @@ impl FaultPlan for Plan {
     }
 }
 
-#[derive(Debug)]
-struct FailingStore {
-    inner: SystemStores,
-    plan: Arc<Plan>,
-}
-
-impl StoreProvider for FailingStore {
-    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
-        let plan = Arc::clone(&self.plan);
-        Ok(Arc::new(FaultyStore::new(self.inner.open(uri)?, plan)))
-    }
-}
-
 struct World {
     store: CollectionStore,
     provider: Arc<dyn StoreProvider>,
@@ -80,18 +67,13 @@ struct World {
 async fn world(uris: &[&str]) -> World {
     let env = Env::system();
     let plan = Arc::new(Plan(Mutex::new(DeleteFailure::None)));
-    let provider = Arc::new(FailingStore {
-        inner: SystemStores::new(Arc::clone(&env.disk)),
-        plan: Arc::clone(&plan),
-    });
+    let inner = Arc::new(SystemStores::new(Arc::clone(&env.disk)));
+    let provider = FaultyStores::wrap(inner.clone(), plan.clone());
     let uris: Vec<CollectionUri> = (uris.iter())
         .map(|uri| uri.parse().expect("legal"))
         .collect();
-    let raws = uris
-        .iter()
-        .map(|uri| provider.inner.open(uri).expect("opens"));
+    let raws = uris.iter().map(|uri| inner.open(uri).expect("opens"));
     let raws = raws.collect();
-    let provider: Arc<dyn StoreProvider> = provider;
     let location = Location::to_write(uris).expect("legal");
     let store = CollectionStore::open_all(&provider, &location, &env)
         .await

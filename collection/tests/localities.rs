@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_collection::{
     Claim, CollectionStore, CollectionUri, DataName, Depth, Location, PartName, ResidencyReport,
     StoreProvider, SystemStores, VerifyReport,
@@ -12,13 +11,13 @@ use holdfast_format::{
     Layer, LayerTotals, Manifest, ManifestEntry, ManifestMember, PartWriter, SpanFileOptions,
     SpanFileWriter,
 };
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
 use holdfast_types::{
     ClusterId, Epoch, ErrorCode, Fault, Hlc, JobId, KeyRange, LayerPath, RelationId, SourceKind,
     Target, TaskId, Timestamp, Window, full_subdir,
 };
-use object_store::ObjectStore;
-use object_store::ObjectStoreExt;
 use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
@@ -207,20 +206,8 @@ async fn assert_whole(store: &CollectionStore, entries: &[ManifestEntry]) -> Res
 /// A line to the stores that damages one bit of every object, the first time that it is read.
 #[derive(Debug)]
 struct OneBit {
-    stores: Arc<dyn StoreProvider>,
     bit: u64,
     damaged: Arc<Mutex<BTreeSet<String>>>,
-}
-
-impl StoreProvider for OneBit {
-    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
-        let plan = Arc::new(Self {
-            stores: Arc::clone(&self.stores),
-            bit: self.bit,
-            damaged: Arc::clone(&self.damaged),
-        });
-        Ok(Arc::new(FaultyStore::new(self.stores.open(uri)?, plan)))
-    }
 }
 
 impl FaultPlan for OneBit {
@@ -242,11 +229,13 @@ async fn what_is_damaged_on_its_way_is_asked_for_again() {
     for bit in 0..2_400 {
         let line = World {
             env: Env::system(),
-            provider: Arc::new(OneBit {
-                stores: Arc::clone(&world.provider),
-                bit,
-                damaged: Arc::default(),
-            }),
+            provider: FaultyStores::wrap(
+                Arc::clone(&world.provider),
+                Arc::new(OneBit {
+                    bit,
+                    damaged: Arc::default(),
+                }),
+            ),
         };
         let store = line.to_read(&["home", "eu", "b"]).await;
         let read = assert_whole(&store, &entries).await;

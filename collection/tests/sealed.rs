@@ -4,13 +4,14 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_collection::{
     Claim, CollectionStore, CollectionUri, DataName, Depth, PartName, StoreProvider, SystemStores,
-    VerifyReport, conformance,
+    VerifyReport,
 };
 use holdfast_env::Env;
 use holdfast_format::{
     CatalogFile, DataKey, Envelope, KeyInfo, KeyWrap, LayerTotals, Manifest, ManifestEntry,
     PartWriter, SpanFileOptions, SpanFileWriter, TupleFileOptions, TupleFileWriter, WrapKind,
 };
+use holdfast_store_testing::conformance;
 use holdfast_types::{
     ByteCount, ClusterId, Epoch, ErrorCode, Fault, Hlc, JobId, KeyRange, LayerPath, ObjectKind,
     ObjectRef, RelationId, SourceKind, Target, TaskId, Timestamp, full_subdir,
@@ -262,7 +263,7 @@ fn is_encrypted(at: &Path) -> bool {
 #[tokio::test(start_paused = true)]
 async fn encrypted_collections_keep_every_promise() {
     let world = World::new().await;
-    if let Err(violation) = conformance::run(&world.sealed(&key(1))).await {
+    if let Err(violation) = conformance::run(&world.sealed(&key(1)), &*world.objects).await {
         panic!("{violation}");
     }
 }

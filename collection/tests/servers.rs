@@ -1,10 +1,12 @@
 //! The suite over real servers: S3 (plain, TLS, roles, object lock), Azure Blob Storage, and Google's protocol as far as it can be had.
 
 use holdfast_collection::{
-    CollectionStore, CollectionUri, StoreOptions, StoreProvider, SystemStores, conformance,
+    CollectionStore, CollectionUri, StoreOptions, StoreProvider, SystemStores,
 };
 use holdfast_env::Env;
-use holdfast_store_testing::{Azurite, GoogleAdapter, Proxy, Seaweed, SeaweedOptions, encoded};
+use holdfast_store_testing::{
+    Azurite, GoogleAdapter, Proxy, Seaweed, SeaweedOptions, conformance, encoded,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -18,8 +20,11 @@ async fn open(uri: &str, options: StoreOptions) -> CollectionStore {
 }
 
 async fn run(uri: &str, options: StoreOptions) {
+    let raw = SystemStores::with_options(&Env::system(), options.clone())
+        .open(&uri.parse().expect("a legal URI"))
+        .expect("opens");
     let store = open(uri, options).await;
-    if let Err(violation) = conformance::run(&store).await {
+    if let Err(violation) = conformance::run(&store, &*raw).await {
         panic!("{violation}");
     }
 }

@@ -10,7 +10,6 @@ mod clock;
 mod compute;
 mod disk;
 mod entropy;
-mod memory_disk;
 mod net;
 mod real;
 #[cfg(feature = "redb")]
@@ -21,7 +20,6 @@ pub use clock::Clock;
 pub use compute::Compute;
 pub use disk::{BlockFile, Disk};
 pub use entropy::Entropy;
-pub use memory_disk::MemoryDisk;
 pub use net::{Connection, Listener, Net, Socket};
 pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet};
 #[cfg(feature = "redb")]

@@ -7,9 +7,8 @@
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, Nonce, UnboundKey};
 use holdfast_env::{Disk, Entropy, without_mark};
 use holdfast_types::{ErrorCode, Fault, KeyId, ScramVerifier, SealedBytes, UserName};
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 use zeroize::Zeroizing;
 
 const KEY_LENGTH: usize = 32;
@@ -346,7 +345,7 @@ fn data_key_purpose(id: KeyId) -> Aad<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_env::MemoryDisk;
+    use holdfast_env_testing::MemoryDisk;
 
     #[test]
     fn a_key_file_is_read_however_it_was_saved() {

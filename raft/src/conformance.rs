@@ -1,6 +1,7 @@
 //! openraft's own conformance suite on our log and snapshots, and what it does not ask: crashes and damage.
 
-use holdfast_env::{Env, MemoryDisk};
+use holdfast_env::Env;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_ledger::Ledger;
 use holdfast_types::ErrorCode;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftLogStorageExt};

@@ -2,7 +2,8 @@
 //! simulator that needs work.
 
 use clap::ValueEnum;
-use holdfast_env::{BlockFile, Disk, MemoryDisk};
+use holdfast_env::{BlockFile, Disk};
+use holdfast_env_testing::MemoryDisk;
 use std::io;
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ mod host_stores;
 
 use futures::FutureExt;
 use futures::stream::StreamExt;
-use holdfast_collection::faulty::{Injection, StoreFault, StoreOp};
+use holdfast_store_testing::faulty::{Injection, StoreFault, StoreOp};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, PutOptions, PutPayload, PutResult, Result};

@@ -1,4 +1,4 @@
-//! Real object stores for tests, and a way to them that fails.
+//! Real object stores for tests, stores that fail on command, and the conformance suite.
 //!
 //! A test binary starts one server of a kind (in a `static`: [`Seaweed::shared`], [`Azurite::shared`]) and makes a bucket for each
 //! test. Servers run in directories of their own, on free ports of 127.0.0.1; they end, and their directories go, when the test process ends in
@@ -13,6 +13,9 @@ mod child;
 mod proxy;
 mod seaweed;
 mod signed;
+
+pub mod conformance;
+pub mod faulty;
 
 pub use azurite::Azurite;
 pub use proxy::{Act, Behaviour, Faults, GoogleAdapter, Proxy};

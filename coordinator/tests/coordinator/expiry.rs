@@ -2,14 +2,12 @@
 
 use crate::scene::{Scene, WorkerBehaviour, full, incremental, play, until};
 use holdfast_client::ControlApi;
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
-use holdfast_collection::{CollectionUri, StoreProvider, SystemStores};
+use holdfast_collection::SystemStores;
 use holdfast_env::Env;
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, Timestamp};
-use object_store::ObjectStore;
-use std::sync::Arc;
-use std::sync::Mutex;
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
+use holdfast_types::{ErrorCode, Timestamp};
+use std::sync::{Arc, Mutex};
 
 const EU: &str = "region=eu";
 
@@ -33,30 +31,13 @@ impl FaultPlan for Deletes {
     }
 }
 
-#[derive(Debug)]
-struct Stores {
-    inner: SystemStores,
-    plan: Arc<Deletes>,
-}
-
-impl StoreProvider for Stores {
-    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
-        let plan: Arc<dyn FaultPlan> = Arc::clone(&self.plan) as Arc<dyn FaultPlan>;
-        Ok(Arc::new(FaultyStore::new(self.inner.open(uri)?, plan)))
-    }
-
-    fn exists(&self, uri: &CollectionUri) -> Result<bool, Fault> {
-        self.inner.exists(uri)
-    }
-}
-
 /// A cluster, what happens to deletes in its collection, and the chains there: one with an incremental, and a full.
 async fn with_chains() -> (Scene, Arc<Deletes>, [String; 2]) {
     let plan = Arc::new(Deletes::default());
-    let stores = Arc::new(Stores {
-        inner: SystemStores::new(Env::system().disk),
-        plan: Arc::clone(&plan),
-    });
+    let stores = FaultyStores::wrap(
+        Arc::new(SystemStores::new(Env::system().disk)),
+        plan.clone(),
+    );
     let scene = Scene::start_with(&[EU], stores).await;
     let worker = scene.worker("w", EU, WorkerBehaviour::Diligent(2)).await;
     let first = scene.submit(full()).await;

@@ -2,12 +2,11 @@
 
 use crate::scene::{Scene, WorkerBehaviour, config, full, play, until};
 use holdfast_client::ControlApi;
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
-use holdfast_collection::{CollectionUri, StoreProvider, SystemStores};
+use holdfast_collection::SystemStores;
 use holdfast_coordinator::Coordinator;
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
-use object_store::ObjectStore;
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
+use holdfast_types::{ErrorCode, Millis, Timestamp};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -27,33 +26,15 @@ impl FaultPlan for NoManifests {
     }
 }
 
-/// Stores in memory that follow a plan.
-#[derive(Debug)]
-struct Faulty {
-    inner: SystemStores,
-    plan: Arc<NoManifests>,
-}
-
-impl StoreProvider for Faulty {
-    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
-        let plan: Arc<dyn FaultPlan> = Arc::clone(&self.plan) as Arc<dyn FaultPlan>;
-        Ok(Arc::new(FaultyStore::new(self.inner.open(uri)?, plan)))
-    }
-
-    fn exists(&self, uri: &CollectionUri) -> Result<bool, Fault> {
-        self.inner.exists(uri)
-    }
-}
-
 #[test]
 fn a_store_that_refuses_is_shown_and_tried_again() {
     play(async {
         let env = Env::system();
         let plan = Arc::new(NoManifests::default());
-        let stores = Arc::new(Faulty {
-            inner: SystemStores::new(Arc::clone(&env.disk)),
-            plan: Arc::clone(&plan),
-        });
+        let stores = FaultyStores::wrap(
+            Arc::new(SystemStores::new(Arc::clone(&env.disk))),
+            plan.clone(),
+        );
         let scene = Scene::start_with(&["region=eu"], stores).await;
         plan.0.store(true, Ordering::Relaxed);
         let _worker = scene

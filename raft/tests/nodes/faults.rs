@@ -5,7 +5,8 @@ use crate::cluster::{
     files, found, insist, leader,
 };
 use bytes::Bytes;
-use holdfast_env::{Disk, MemoryDisk};
+use holdfast_env::Disk;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_proto::v1::raft_transport_client::RaftTransportClient;
 use holdfast_proto::{CallKind, ChannelOptions, channel, status_to_fault, v1};
 use holdfast_raft::{Node, Participation, RaftConfig};

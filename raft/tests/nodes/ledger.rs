@@ -1,6 +1,7 @@
 //! The coordinator's own state machine on one node, as `holdfast start --single` runs it.
 
-use holdfast_env::{Env, MemoryDisk};
+use holdfast_env::Env;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_ledger::{Action, Command, Outcome};
 use holdfast_raft::{RaftConfig, RaftNode};
 use holdfast_types::{ClusterId, NodeId, Timestamp};

@@ -3,7 +3,7 @@
 use crate::cluster::{
     Append, CLUSTER, Host, PATIENCE, converge, eventually, files, found, insist, leader,
 };
-use holdfast_env::MemoryDisk;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_ledger::COMMAND_LEVEL;
 use holdfast_raft::{Member, Participation, RaftConfig};
 use holdfast_types::{ClusterId, ErrorCode, NodeId};

@@ -150,7 +150,7 @@ impl AsyncWrite for TracedSocket {
 mod tests {
     use super::*;
     use crate::sim_env::{Lag, Skew, env};
-    use holdfast_env::MemoryDisk;
+    use holdfast_env_testing::MemoryDisk;
     use holdfast_proto::{ChannelOptions, channel, incoming};
     use std::cell::Cell;
     use std::rc::Rc;

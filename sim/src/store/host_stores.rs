@@ -1,7 +1,7 @@
 //! The way of one life of a host to the store.
 
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_collection::{CollectionUri, StoreProvider};
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_types::Fault;
 use object_store::ObjectStore;
 use std::sync::Arc;

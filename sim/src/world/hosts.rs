@@ -1,6 +1,7 @@
 //! What the driver keeps of a host across its lives.
 
-use holdfast_env::{Env, MemoryDisk};
+use holdfast_env::Env;
+use holdfast_env_testing::MemoryDisk;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What Holdfast asks of a database it protects: the [`Source`] trait, its capabilities, and the conformance suite that
-//! every implementation is run through ([`conformance`]).
+//! What Holdfast asks of a database it protects: the [`Source`] trait and its capabilities.
+//! The conformance suite for implementations is in `sources/api/testing/`.
 //!
 //! A [`Source`] value is a client of **one member**. Any worker in the member's locality can make one at any time; nothing
 //! that matters lives in it, so that a worker may die and another take over with no more than the member's record.
@@ -11,8 +11,6 @@ mod notes;
 mod row;
 mod source;
 mod steps;
-
-pub mod conformance;
 
 pub use check::{CheckFinding, CheckLevel, DatabaseSize, HoldStatus, MemberCheck};
 pub use definition::{Definitions, ObjectDefinition};

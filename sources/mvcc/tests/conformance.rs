@@ -2,12 +2,13 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdfast_env::{Env, MemoryDisk};
+use holdfast_env::Env;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_mvcc::{
     LocalMember, Mutation, MvccFactory, MvccStore, ServeHandle, StoreOptions, serve,
 };
-use holdfast_source::conformance::{Application, Fixture, Write, run_all};
 use holdfast_source::{Source, SourceFactory};
+use holdfast_source_testing::{Application, Fixture, Write, run_all};
 use holdfast_types::{
     ErrorCode, Locality, MemberName, MemberRecord, Millis, Position, SourceKind, TableName,
 };

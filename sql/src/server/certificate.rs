@@ -206,7 +206,7 @@ mod tests {
 
     async fn read_from(certificate: Option<&str>, key: Option<&str>) -> Result<Certificate, Fault> {
         let mut env = Env::system();
-        let disk = holdfast_env::MemoryDisk::new();
+        let disk = holdfast_env_testing::MemoryDisk::new();
         for (path, text) in [("cert.pem", certificate), ("key.pem", key)] {
             if let Some(text) = text {
                 disk.write_atomically(path, text.as_bytes())

@@ -1,7 +1,7 @@
 //! Faults stay where they are: in one task, with a reason.
 
-use holdfast_collection::faulty::{Injection, StoreFault};
 use holdfast_proto::{Lease, LeaseReportBody};
+use holdfast_store_testing::faulty::{Injection, StoreFault};
 use holdfast_types::{ErrorCode, Fault, JobSpec, Party};
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use cargo_metadata::DependencyKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What each crate may depend on, directly, outside of tests. `*`: everything (nothing depends on it).
-const MAY: [(&str, &[&str]); 25] = [
+const MAY: [(&str, &[&str]); 27] = [
     ("types", &[]),
     ("ledger", &["types"]),
     ("format", &["types"]),
@@ -21,7 +21,12 @@ const MAY: [(&str, &[&str]); 25] = [
     ("postgres", &["env", "source", "types"]),
     ("test-ports", &[]),
     ("postgres-testing", &["test-ports"]),
-    ("store-testing", &["test-ports"]),
+    ("env-testing", &["env"]),
+    ("source-testing", &["source", "types"]),
+    (
+        "store-testing",
+        &["collection", "format", "test-ports", "types"],
+    ),
     ("keys-testing", &["test-ports"]),
     ("raft", &["env", "ledger", "proto", "types"]),
     ("client", &["env", "proto", "types"]),

@@ -6,7 +6,8 @@ mod toy;
 pub(crate) use net::CuttableNet;
 pub(crate) use toy::{Append, Toy};
 
-use holdfast_env::{Disk, Env, MemoryDisk};
+use holdfast_env::{Disk, Env};
+use holdfast_env_testing::MemoryDisk;
 use holdfast_raft::{Node, Participation, RaftConfig};
 use holdfast_test_ports::free_port;
 use holdfast_types::{ClusterId, Fault, NodeId};

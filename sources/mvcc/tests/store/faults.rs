@@ -3,7 +3,8 @@
 use crate::model::world;
 use bytes::Bytes;
 use futures::StreamExt;
-use holdfast_env::{Env, MemoryDisk};
+use holdfast_env::Env;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_mvcc::{MAX_ROW_LENGTH, Mutation, MvccClient, MvccStore, StoreOptions, serve};
 use holdfast_proto::v1::mvcc_member_client::MvccMemberClient;
 use holdfast_proto::{CallKind, ChannelOptions, channel, status_to_fault, v1};

@@ -1,9 +1,8 @@
 //! What the property tests share: a world without real time or disk, and the naive model of a store.
 
 use async_trait::async_trait;
-use holdfast_env::{
-    BlockFile, Clock, Compute, Connection, Disk, Entropy, Env, Listener, MemoryDisk, Net,
-};
+use holdfast_env::{BlockFile, Clock, Compute, Connection, Disk, Entropy, Env, Listener, Net};
+use holdfast_env_testing::MemoryDisk;
 use holdfast_types::Timestamp;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};

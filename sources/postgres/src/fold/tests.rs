@@ -1,6 +1,7 @@
 //! Folds against a plain map, with so little memory that every few versions are a run.
 
-use holdfast_env::{Disk, MemoryDisk};
+use holdfast_env::Disk;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_types::{ErrorCode, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,6 +1,7 @@
 //! What ends a chain, what keeps a backup from beginning, and what there is without the log.
 
-use holdfast_env::{Env, MemoryDisk};
+use holdfast_env::Env;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_postgres::layout::Handling;
 use holdfast_postgres::member::PostgresMember;
 use holdfast_postgres::member::catalog::Content;

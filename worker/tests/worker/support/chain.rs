@@ -1,13 +1,13 @@
 //! The collection of a test, and layers in it.
 
 use futures::TryStreamExt;
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_collection::{CollectionStore, CollectionUri, PartName, StoreProvider, SystemStores};
 use holdfast_env::Env;
 use holdfast_format::{
     Entry, Layer, LayerRelation, LayerTotals, Manifest, ManifestEntry, ManifestMember, PartWriter,
     SpanFileReader,
 };
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_types::{
     BackupSpec, Fault, Hlc, JobId, KeyRange, Locality, ObjectRef, Position, Relation, Window,
 };

@@ -4,6 +4,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use holdfast_collection::{CollectionUri, StoreProvider};
+use holdfast_types::Fault;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload,
@@ -281,5 +283,31 @@ impl ObjectStore for FaultyStore {
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let copy = self.inner.copy_opts(from, to, options);
         self.through(StoreOp::Put, to, copy).await
+    }
+}
+
+/// A provider whose stores all follow one plan.
+#[derive(Debug)]
+pub struct FaultyStores {
+    inner: Arc<dyn StoreProvider>,
+    plan: Arc<dyn FaultPlan>,
+}
+
+impl FaultyStores {
+    /// Wraps every store that `inner` opens in a [`FaultyStore`].
+    #[must_use]
+    pub fn wrap(inner: Arc<dyn StoreProvider>, plan: Arc<dyn FaultPlan>) -> Arc<dyn StoreProvider> {
+        Arc::new(Self { inner, plan })
+    }
+}
+
+impl StoreProvider for FaultyStores {
+    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
+        let plan = Arc::clone(&self.plan);
+        Ok(Arc::new(FaultyStore::new(self.inner.open(uri)?, plan)))
+    }
+
+    fn exists(&self, uri: &CollectionUri) -> Result<bool, Fault> {
+        self.inner.exists(uri)
     }
 }

@@ -7,11 +7,10 @@ mod history;
 mod reads;
 mod restores;
 
-use crate::row::{Change, Row};
-use crate::source::{ReadRequest, Source};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
+use holdfast_source::{Change, ReadRequest, Row, Source};
 use holdfast_types::{
     ByteCount, ErrorCode, Fault, KeyRange, Position, Relation, RelationId, TableName, Target,
     Window,

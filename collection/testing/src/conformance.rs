@@ -5,19 +5,20 @@
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
+use holdfast_collection::{
+    BackupId, Claim, CollectionStore, DataName, Depth, PartName, SweepReport, VerifyReport,
+};
 use holdfast_format::{
     Change, Entry, LayerTotals, Manifest, ManifestEntry, ManifestMember, PartWriter,
-    SpanFileOptions, SpanFileSummary, SpanFileWriter,
+    SpanFileOptions, SpanFileReader, SpanFileSummary, SpanFileWriter,
 };
 use holdfast_types::{
     ClusterId, Epoch, ErrorCode, Fault, Hlc, JobId, KeyRange, LayerPath, ObjectRef, ParentLayer,
     RelationId, SourceKind, Target, TaskId, Timestamp, full_subdir, incremental_subdir,
 };
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use std::fmt;
-
-use crate::{
-    BackupId, Claim, CollectionStore, DataName, Depth, PartName, SweepReport, VerifyReport, layout,
-};
 
 /// A promise that was not kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,20 +43,21 @@ type Check = Result<(), Violation>;
 /// The cluster that the suite's layers are of.
 const CLUSTER: ClusterId = ClusterId([0xc0; 16]);
 
-/// Runs every check against an empty collection.
+/// Runs every check against an empty collection. `raw` reaches the same objects and injects no
+/// faults: the suite uses it to damage and inspect them.
 ///
 /// # Errors
 /// The first promise that was not kept.
-pub async fn run(store: &CollectionStore) -> Check {
+pub async fn run(store: &CollectionStore, raw: &dyn ObjectStore) -> Check {
     an_empty_collection_says_so(store).await?;
     an_object_is_put_once(store).await?;
     racing_writers_of_one_key_have_one_winner(store).await?;
     a_claim_keeps_others_out(store).await?;
     a_layer_exists_when_its_manifest_does(store).await?;
-    a_chain_is_listed_in_order(store).await?;
+    a_chain_is_listed_in_order(store, raw).await?;
     rows_are_read_back_by_range(store).await?;
-    a_sweep_removes_what_no_manifest_names(store).await?;
-    missing_objects_are_named(store).await
+    a_sweep_removes_what_no_manifest_names(store, raw).await?;
+    missing_objects_are_named(store, raw).await
 }
 
 fn ensure(rule: &'static str, holds: bool, detail: impl FnOnce() -> String) -> Check {
@@ -70,7 +72,7 @@ fn ensure(rule: &'static str, holds: bool, detail: impl FnOnce() -> String) -> C
 }
 
 /// Turns an unexpected error into a violation.
-fn kept<T>(rule: &'static str, result: Result<T, Fault>) -> Result<T, Violation> {
+fn kept<T>(rule: &'static str, result: Result<T, impl fmt::Display>) -> Result<T, Violation> {
     result.map_err(|fault| Violation {
         rule,
         detail: fault.to_string(),
@@ -345,7 +347,7 @@ async fn a_layer_exists_when_its_manifest_does(store: &CollectionStore) -> Check
     kept(RULE, store.claim(&path, claim(5)).await)
 }
 
-async fn a_chain_is_listed_in_order(store: &CollectionStore) -> Check {
+async fn a_chain_is_listed_in_order(store: &CollectionStore, raw: &dyn ObjectStore) -> Check {
     const RULE: &str = "a chain is listed in order";
     let base = full_path(5);
     let mut parent = kept(RULE, store.load_layer(&base).await)?;
@@ -378,14 +380,9 @@ async fn a_chain_is_listed_in_order(store: &CollectionStore) -> Check {
     // A damaged manifest breaks the chain where it stands, and no earlier.
     let own = incremental_subdir(at(90_000).wall, at(90_020).wall);
     let damaged = LayerPath::incremental(base.full.clone(), own);
-    let garbage = vec![Bytes::from_static(b"no manifest")];
-    kept(
-        RULE,
-        store
-            .put_once(&layout::manifest(&damaged), garbage)
-            .await
-            .map(|_| ()),
-    )?;
+    let key = Path::from(format!("{damaged}/MANIFEST"));
+    let garbage = raw.put_opts(&key, "no manifest".into(), PutMode::Create.into());
+    kept(RULE, garbage.await)?;
     let chain = kept(RULE, store.load_chain(&base.full).await)?;
     let broken: Vec<&LayerPath> = chain.broken().iter().map(|(path, _)| path).collect();
     ensure(RULE, broken == [&damaged], || format!("{broken:?}"))?;
@@ -439,7 +436,8 @@ async fn rows_are_read_back_by_range(store: &CollectionStore) -> Check {
         ensure(RULE, batches.concat() == expected, || {
             format!("{start}..{end} in pieces")
         })?;
-        let whole = kept(RULE, store.read_span(&path, &object).await)?;
+        let whole = kept(RULE, store.get_verified(&path, &object).await)?;
+        let whole = kept(RULE, SpanFileReader::open(whole))?;
         let whole: Result<Vec<Vec<Entry>>, Fault> = whole.read(range).collect();
         ensure(RULE, kept(RULE, whole)?.concat() == expected, || {
             format!("{start}..{end} whole")
@@ -448,7 +446,10 @@ async fn rows_are_read_back_by_range(store: &CollectionStore) -> Check {
     Ok(())
 }
 
-async fn a_sweep_removes_what_no_manifest_names(store: &CollectionStore) -> Check {
+async fn a_sweep_removes_what_no_manifest_names(
+    store: &CollectionStore,
+    raw: &dyn ObjectStore,
+) -> Check {
     const RULE: &str = "a sweep removes what no manifest names";
     // A finished layer keeps what it names; the last object is named by nothing.
     let path = full_path(300);
@@ -482,9 +483,8 @@ async fn a_sweep_removes_what_no_manifest_names(store: &CollectionStore) -> Chec
     ensure(RULE, (report.objects, report.kept) == (5, 0), || {
         format!("{report:?}")
     })?;
-    let left: Vec<_> = store
-        .objects()
-        .list(Some(&layout::layer(&path)))
+    let left: Vec<_> = raw
+        .list(Some(&Path::from(path.to_string())))
         .collect()
         .await;
     ensure(RULE, left.is_empty(), || format!("{left:?}"))?;
@@ -494,15 +494,15 @@ async fn a_sweep_removes_what_no_manifest_names(store: &CollectionStore) -> Chec
     })
 }
 
-async fn missing_objects_are_named(store: &CollectionStore) -> Check {
+async fn missing_objects_are_named(store: &CollectionStore, raw: &dyn ObjectStore) -> Check {
     const RULE: &str = "missing objects are named";
     let path = full_path(400);
     let (manifest, entries) = kept(RULE, prepare(store, &path, 400, at(400), 15).await)?;
     kept(RULE, store.commit_layer(&manifest).await)?;
     let lost: Vec<&ManifestEntry> = entries.iter().skip(2).collect();
     for entry in &lost {
-        let key = layout::data(&path).join(entry.object.name.as_str());
-        kept(RULE, store.remove(&key).await)?;
+        let key = Path::from(format!("{path}/data/{}", entry.object.name));
+        kept(RULE, raw.delete(&key).await)?;
         refused(
             RULE,
             store.get_verified(&path, &entry.object).await,

@@ -4,10 +4,9 @@ use super::{
     Fixture, assert_code, assert_tiles, changes, contents, delete, key, now, put, read, relation,
     snapshot, try_read, with_table,
 };
-use crate::row::{Change, Row};
-use crate::source::{ReadRequest, successor};
 use bytes::Bytes;
 use futures::StreamExt;
+use holdfast_source::{Change, ReadRequest, Row, successor};
 use holdfast_types::{ByteCount, ErrorCode, KeyRange, Position};
 use std::collections::BTreeMap;
 

@@ -10,14 +10,13 @@
 //! * Files are sparse: only pages that were written count against the capacity, and a full disk answers
 //!   [`io::ErrorKind::StorageFull`] without changing anything.
 
+use holdfast_env::{BlockFile, Disk};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-use crate::{BlockFile, Disk};
 
 /// Bytes that are allocated together.
 const PAGE_SIZE: u64 = 4096;

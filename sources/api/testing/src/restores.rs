@@ -4,9 +4,8 @@ use super::{
     Application, Fixture, assert_code, assert_tiles, changes, contents, delete, now, put, read,
     relation, snapshot, table, with_table,
 };
-use crate::row::{Change, Row};
-use crate::source::{RestoreTable, Source};
 use bytes::Bytes;
+use holdfast_source::{Change, RestoreTable, Row, Source};
 use holdfast_types::{
     ByteCount, ErrorCode, JobId, KeyRange, Relation, RowCount, RowSum, TableName, Target,
 };
