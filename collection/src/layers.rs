@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use holdfast_format::{
     CatalogFile, Envelope, FramedObject, Layer, Manifest, ManifestEntry, PartRef, PartSummary,
-    SpanFileReader, SpanFileSummary, TupleFileReader, TupleFileSummary,
+    SpanFileSummary, TupleFileSummary,
 };
 use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, LayerPath, ObjectKind, ObjectRef};
 use object_store::path::Path;
@@ -351,34 +351,6 @@ impl CollectionStore {
         let at = at.clone();
         let seal = move || envelope.seal(at.as_ref(), clear, &digest);
         self.env().blocking(seal).await
-    }
-
-    /// Reads a whole span file into memory, with its full digest checked.
-    ///
-    /// # Errors
-    /// As [`CollectionStore::get_verified`].
-    pub async fn read_span(
-        &self,
-        path: &LayerPath,
-        object: &ObjectRef,
-    ) -> Result<SpanFileReader<Bytes>, Fault> {
-        let bytes = self.get_verified(path, object).await?;
-        SpanFileReader::open(bytes)
-            .map_err(|fault| fault.context(format!("{path}/data/{}", object.name)))
-    }
-
-    /// Reads a whole tuple file into memory, with its full digest checked.
-    ///
-    /// # Errors
-    /// As [`CollectionStore::get_verified`].
-    pub async fn read_tuples(
-        &self,
-        path: &LayerPath,
-        object: &ObjectRef,
-    ) -> Result<TupleFileReader<Bytes>, Fault> {
-        let bytes = self.get_verified(path, object).await?;
-        TupleFileReader::open(bytes)
-            .map_err(|fault| fault.context(format!("{path}/data/{}", object.name)))
     }
 
     /// What a catalog file holds, with its full digest checked.

@@ -136,18 +136,6 @@ impl CollectionStore {
         })
     }
 
-    /// Opens a collection of one store that must exist, for reading.
-    ///
-    /// # Errors
-    /// `NotFound` if it does not, otherwise what the provider failed with.
-    pub async fn open_existing(
-        provider: &Arc<dyn StoreProvider>,
-        uri: &CollectionUri,
-        env: &Env,
-    ) -> Result<Self, Fault> {
-        Self::open_all_existing(provider, &Location::from(uri.clone()), env).await
-    }
-
     /// Opens a collection with all its stores, which must exist, for reading.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use holdfast_collection::{
 use holdfast_env::Env;
 use holdfast_format::{
     CatalogFile, LayerTotals, Manifest, ManifestEntry, PartWriter, SpanFileOptions,
-    SpanFileSummary, SpanFileWriter, TupleFileOptions, TupleFileWriter,
+    SpanFileSummary, SpanFileWriter, TupleFileOptions, TupleFileReader, TupleFileWriter,
 };
 use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
 use holdfast_types::{
@@ -167,7 +167,7 @@ async fn damage_of_every_kind_is_named() {
         (1, ErrorCode::Corrupted),
         (2, ErrorCode::NotFound),
     ] {
-        let read = place.store.read_span(&path(), &entries[at].object).await;
+        let read = place.store.get_verified(&path(), &entries[at].object).await;
         let fault = read.expect_err("damaged");
         assert_eq!(fault.code, code);
         assert!(fault.message.contains(&entries[at].object.name), "{fault}");
@@ -312,7 +312,7 @@ async fn a_collection_that_is_not_there_is_not_made_by_looking() {
     let uri = CollectionUri::file(missing.to_str().expect("UTF-8")).expect("legal");
     let env = Env::system();
     let provider: Arc<dyn StoreProvider> = Arc::new(SystemStores::new(Arc::clone(&env.disk)));
-    let opened = CollectionStore::open_existing(&provider, &uri, &env).await;
+    let opened = CollectionStore::open_all_existing(&provider, &uri.clone().into(), &env).await;
     let fault = opened.expect_err("not there");
     assert_eq!(fault.code, ErrorCode::NotFound);
     assert!(fault.message.contains("typo"), "{fault}");
@@ -320,7 +320,7 @@ async fn a_collection_that_is_not_there_is_not_made_by_looking() {
     CollectionStore::open(&provider, &uri, &env)
         .await
         .expect("made");
-    CollectionStore::open_existing(&provider, &uri, &env)
+    CollectionStore::open_all_existing(&provider, &uri.clone().into(), &env)
         .await
         .expect("there");
 }
@@ -391,11 +391,8 @@ async fn a_tuple_file_is_kept_and_verified_like_any_object() {
     put(DataName::new(task, Epoch(1), 0))
         .await
         .expect_err("misnamed");
-    let reader = place
-        .store
-        .read_tuples(&path(), &object)
-        .await
-        .expect("sound");
+    let bytes = place.store.get_verified(&path(), &object).await;
+    let reader = TupleFileReader::open(bytes.expect("sound")).expect("sound");
     let rows = reader.read().next().expect("a block").expect("sound");
     assert_eq!(rows.bytes(), &row[..]);
     let opened = place

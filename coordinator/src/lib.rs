@@ -50,5 +50,4 @@ mod worker_backoffs;
 pub use api::{ControlLimits, ControlService, Coordinator, MAX_CONTROL_MESSAGE, PASSED_ON};
 pub use config::{ApplyHook, Bootstrap, CoordinatorConfig, ViolationHook};
 pub use holdfast_raft::RaftConfig;
-pub use replica::ProposeLatency;
 pub use server::CoordinatorHandle;

@@ -20,15 +20,13 @@ const DIGITS: u8 = 2;
 
 /// How long proposals took on this node, from handing them over to their outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ProposeLatency {
+pub(crate) struct ProposeLatency {
     /// Proposals measured.
-    pub count: u64,
+    pub(crate) count: u64,
     /// Half of them took no longer.
-    pub p50: Duration,
+    pub(crate) p50: Duration,
     /// 99 of 100 took no longer.
-    pub p99: Duration,
-    /// The longest.
-    pub max: Duration,
+    pub(crate) p99: Duration,
 }
 
 /// This node's replica of the ledger.
@@ -219,7 +217,6 @@ impl Replica {
             count: latency.len(),
             p50: at(0.5),
             p99: at(0.99),
-            max: Duration::from_micros(latency.max()),
         }
     }
 }

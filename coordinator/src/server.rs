@@ -22,7 +22,7 @@ use crate::core::Core;
 use crate::job_ids::JobIds;
 use crate::leader_term::CurrentTerm;
 use crate::link::{WorkerLinkService, not_leader};
-use crate::replica::{ProposeLatency, Replica};
+use crate::replica::Replica;
 
 /// Between two HTTP/2 pings of the server, and for the answer: a worker or client whose machine has gone is noticed within the
 /// sum. Longer than the clients wait: a worker that stutters under load keeps its stream, and its lease decides anyhow.
@@ -198,12 +198,6 @@ impl CoordinatorHandle {
     #[must_use]
     pub fn raft(&self) -> &RaftNode {
         self.core.replica.node()
-    }
-
-    /// How long proposals took on this node so far.
-    #[must_use]
-    pub fn propose_latency(&self) -> ProposeLatency {
-        self.core.replica.latency()
     }
 
     /// Whether this node is the active leader: its actors run, and workers are taken on.

@@ -14,7 +14,7 @@ pub use frame::Frame;
 pub use sealing::FramedObject;
 
 use bytes::{Buf, Bytes};
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, KeyId};
+use holdfast_types::{ByteCount, Digest, ErrorCode, Fault};
 
 use self::frame::{CHUNK, HEAD_LENGTH, MAGIC, STORED_CHUNK};
 
@@ -36,15 +36,6 @@ impl Envelope {
     #[must_use]
     pub fn is_sealed(&self) -> bool {
         matches!(self, Self::Sealed(_))
-    }
-
-    /// Which key, if objects are encrypted.
-    #[must_use]
-    pub fn key_id(&self) -> Option<KeyId> {
-        match self {
-            Self::Clear => None,
-            Self::Sealed(key) => Some(key.id()),
-        }
     }
 
     /// Frames an object, given as its bytes in pieces and their digest. `path` is its key in the collection, to which an encrypting envelope

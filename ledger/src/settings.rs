@@ -70,33 +70,6 @@ impl Setting {
         }
     }
 
-    /// What it does, as one sentence.
-    #[must_use]
-    pub fn description(self) -> &'static str {
-        match self {
-            Self::LeaseTtl => "how long a worker may be silent before its leases end",
-            Self::MaxTaskAttempts => {
-                "not used any more; a coordinator of an older release reads it: how often a task may fail without progress before its job fails"
-            }
-            Self::TaskBackoff => {
-                "how long a failed task rests before it is tried again; doubled with each failure in a row"
-            }
-            Self::PartSize => "logical bytes after which a worker closes a part and checkpoints it",
-            Self::SpanSize => "logical bytes that a planner aims at for one span",
-            Self::PartListThreshold => {
-                "objects after which the file list of a backup is moved to the collection"
-            }
-            Self::JobRetention => "how long finished jobs are kept",
-            Self::MaxJobs => "how many jobs may be under way at once",
-            Self::CompactAfter => {
-                "incrementals of a size after which a schedule's chain has them merged into one layer; 0: never"
-            }
-            Self::OutageLimit => {
-                "how long a job waits for a member, a store or a worker that is away, slow or full before it fails"
-            }
-        }
-    }
-
     /// Its value until somebody changes it.
     #[must_use]
     pub fn default_value(self) -> u64 {

@@ -162,12 +162,6 @@ impl<S: StateMachine> Node<S> {
         self.machine.read(|applied| read(&applied.machine))
     }
 
-    /// The same with the place up to which the state is applied.
-    pub fn read_at<T>(&self, read: impl FnOnce(LogPosition, &S) -> T) -> T {
-        self.machine
-            .read(|applied| read(applied.position(), &applied.machine))
-    }
-
     /// Reads a state that shows everything that was acknowledged, anywhere, before this call. Works on any node.
     ///
     /// # Errors

@@ -265,30 +265,6 @@ impl MvccClient {
         Ok(rows)
     }
 
-    /// Streams every version of a table's rows in `(after, upto]`, deletions included: with `after` zero, the whole history of a member
-    /// whose garbage has never been collected.
-    ///
-    /// # Errors
-    /// There is no such table, or history is gone.
-    pub async fn history(
-        &self,
-        table: &TableName,
-        after: Hlc,
-        upto: Hlc,
-    ) -> Result<RowStream, Fault> {
-        let relation = self.table(table, upto).await?.id;
-        let request = ReadRequest {
-            relation,
-            range: KeyRange::all(),
-            window: Window {
-                after: Some(Position::Hlc(after)),
-                upto: Position::Hlc(upto),
-                history: true,
-            },
-        };
-        self.member.read(request).await
-    }
-
     /// Discards all history that is older than the time to live (the setting, or another one) and not held.
     ///
     /// # Errors

@@ -54,7 +54,7 @@ pub fn must_be_read_whole(
 pub struct SnapshotRelation {
     /// Its form, names and file.
     pub layout: Arc<Layout>,
-    /// The transaction that last changed its row in `pg_class`: see [`file_node_xids`].
+    /// The transaction that last changed its row in `pg_class`.
     pub file_node_xid: u32,
 }
 
@@ -82,21 +82,6 @@ pub fn replaced(
         .filter(is_replaced)
         .map(|(oid, _)| *oid)
         .collect()
-}
-
-/// For each relation the transaction that last changed its row in `pg_class`, as the session's snapshot shows it.
-///
-/// # Errors
-/// What the server says.
-pub async fn file_node_xids(session: &Session) -> Result<BTreeMap<Oid, u32>, Fault> {
-    // `xid` has no cast to a number.
-    let query = "SELECT oid, xmin::pg_catalog.text::pg_catalog.int8 FROM pg_catalog.pg_class WHERE relkind = 'r'";
-    let rows = session.query(query, &[]).await?;
-    let xid = |row: &tokio_postgres::Row| {
-        let xid = u32::try_from(row.get::<_, i64>(1)).unwrap_or_default();
-        (Oid(row.get(0)), xid)
-    };
-    Ok(rows.iter().map(xid).collect())
 }
 
 /// Reads every changed row that is not whole again, in a session for data whose transaction has the snapshot F. Relations in `replaced` are read whole

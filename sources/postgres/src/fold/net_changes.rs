@@ -62,12 +62,6 @@ impl NetChanges {
         self.run.entries()
     }
 
-    /// Bytes of its file.
-    #[must_use]
-    pub fn file_bytes(&self) -> u64 {
-        self.run.length()
-    }
-
     /// All rows, in order of relation and key.
     #[must_use]
     pub fn rows(&self) -> FoldedRows {

@@ -3,7 +3,7 @@
 use holdfast_env::Env;
 use holdfast_postgres::changes::{ChangeStream, WindowRequest, wait_until_flushed};
 use holdfast_postgres::copy::CopyReader;
-use holdfast_postgres::fixup::{SnapshotRelation, file_node_xids, fix_up, replaced};
+use holdfast_postgres::fixup::{SnapshotRelation, fix_up, replaced};
 use holdfast_postgres::fold::{Fold, KeepVersions, NetChanges, Op, Sorter};
 use holdfast_postgres::key::Key;
 use holdfast_postgres::layout::{Layout, Lsn, Oid};
@@ -321,4 +321,16 @@ pub(crate) async fn wait_for_transactions(client: &Client) {
 /// Whether the finish must be repeated under a newer snapshot.
 pub(crate) fn needs_new_snapshot(fault: &Fault) -> bool {
     fault.code == ErrorCode::HistoryGone
+}
+
+/// For each relation the transaction that last changed its row in `pg_class`, as the session's snapshot shows it.
+async fn file_node_xids(session: &Session) -> Result<BTreeMap<Oid, u32>, Fault> {
+    // `xid` has no cast to a number.
+    let query = "SELECT oid, xmin::pg_catalog.text::pg_catalog.int8 FROM pg_catalog.pg_class WHERE relkind = 'r'";
+    let rows = session.query(query, &[]).await?;
+    let xid = |row: &tokio_postgres::Row| {
+        let xid = u32::try_from(row.get::<_, i64>(1)).unwrap_or_default();
+        (Oid(row.get(0)), xid)
+    };
+    Ok(rows.iter().map(xid).collect())
 }
