@@ -34,7 +34,7 @@ pub(crate) use node::{
     WorkerCommand,
 };
 pub(crate) use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
-pub(crate) use store::{StoreArgs, read as read_file};
+pub(crate) use store::StoreArgs;
 pub(crate) use user::{UserArgs, UserCommand};
 pub(crate) use words::{
     RestoreOperands, StoreUris, first_and_others, read_backup, read_collection, stores,

@@ -17,9 +17,6 @@ use crate::exit::Exit;
 use crate::follow::{WaitCondition, follow, report, state_of};
 use crate::roles::{self, CoordinatorRole, RunningCoordinator, RunningWorker, WorkerRole};
 
-/// What the source of a local job is called, where no server gives it a name.
-pub(crate) const LOCAL_SOURCE: &str = "local";
-
 /// Tasks that the one worker does at once, unless told otherwise.
 pub(crate) const SLOTS: u32 = 4;
 /// Its cluster key, in the directory.

@@ -7,7 +7,8 @@ use holdfast_postgres::session::Session;
 use holdfast_types::{Digest, Fault, SourceName};
 use std::sync::Arc;
 
-use crate::local::LOCAL_SOURCE;
+/// What the source of a local job is called, where no server gives it a name.
+pub(crate) const LOCAL_SOURCE: &str = "local";
 
 /// Where Linux says what this machine is called.
 const HOST_NAME: &str = "/proc/sys/kernel/hostname";

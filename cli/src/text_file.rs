@@ -4,8 +4,7 @@
 use holdfast_env::{Env, decode_shared_text, decode_text, without_mark};
 use holdfast_types::{ErrorCode, Fault};
 use std::io::{self, BufRead, Read, stdin};
-
-use crate::args::read_file;
+use std::sync::Arc;
 
 /// The longest such file, in bytes.
 const LONGEST: u64 = 1 << 20;
@@ -120,6 +119,20 @@ fn missing(what: &str, file: &str) -> Fault {
 
 fn invalid(message: String) -> Fault {
     Fault::new(ErrorCode::InvalidArgument, message)
+}
+
+/// Reads a small file.
+pub(crate) async fn read_file(env: &Env, path: String) -> Result<Vec<u8>, Fault> {
+    let disk = Arc::clone(&env.disk);
+    env.blocking(move || {
+        disk.read(&path).map_err(|error| {
+            Fault::new(
+                ErrorCode::NotFound,
+                format!("cannot read the file {path}: {error}"),
+            )
+        })
+    })
+    .await
 }
 
 #[cfg(test)]

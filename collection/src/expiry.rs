@@ -13,10 +13,11 @@ use object_store::path::Path;
 use std::collections::BTreeSet;
 
 use crate::claim::Claim;
+use crate::deadline::within;
 use crate::error::is_refused_removal;
 use crate::layout;
 use crate::names::{DataName, PartName, is_incremental_component};
-use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE, within};
+use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE};
 
 /// The first line of a mark.
 const HEAD: &str = "holdfast-expired 1";

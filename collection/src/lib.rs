@@ -11,6 +11,7 @@
 mod backup_id;
 mod claim;
 mod cloud;
+mod deadline;
 mod entries;
 mod error;
 mod error_response;

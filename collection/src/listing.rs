@@ -9,9 +9,10 @@ use object_store::path::Path;
 use std::collections::BTreeMap;
 
 use crate::backup_id::BackupId;
+use crate::deadline::within;
 use crate::layout::{self, IndexLine};
 use crate::names::{is_full_component, is_full_subdir, is_incremental_component, named_end};
-use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE, damaged, within};
+use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE, damaged};
 
 /// What a list shows of a chain.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,9 +6,10 @@ use object_store::path::Path;
 use object_store::{PutMode, PutOptions, PutPayload};
 use std::time::Duration;
 
+use crate::deadline::{CALL_DEADLINE, within};
 use crate::error::is_refused_removal;
 use crate::layout;
-use crate::store::{CALL_DEADLINE, CollectionStore, damaged, within};
+use crate::store::{CollectionStore, damaged};
 
 /// Bytes of one piece of a probe.
 const PIECE: usize = 64 << 10;

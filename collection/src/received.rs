@@ -6,7 +6,7 @@ use holdfast_types::Fault;
 use object_store::path::Path;
 use object_store::{GetResult, GetResultPayload};
 
-use crate::store::{CALL_DEADLINE, within};
+use crate::deadline::{CALL_DEADLINE, within};
 
 /// The bytes of an answer, and at most one piece more than `most` of them: a store that sends more than it should is not listened to for long.
 ///

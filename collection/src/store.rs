@@ -16,7 +16,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::error::{REMOVING, fault, may_pass, of_store};
+use crate::deadline::{CALL_DEADLINE, within};
+use crate::error::{REMOVING, may_pass, of_store};
 use crate::placement::Placements;
 use crate::provider::StoreProvider;
 use crate::received::received;
@@ -28,8 +29,6 @@ pub(crate) const ATTEMPTS: u32 = 6;
 pub(crate) const READS: u32 = 3;
 /// The pause before the second attempt; it doubles with each further one. Short: this is for hiccups, outages are the job's business.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The longest that a small operation may take, and that a stream may stand still.
-pub(crate) const CALL_DEADLINE: Duration = Duration::from_secs(30);
 /// The longest that writing one object may take: a part of 64 MiB over a line of 2 Mbit/s.
 const PUT_DEADLINE: Duration = Duration::from_secs(300);
 /// How many small operations run at once.
@@ -561,23 +560,6 @@ fn other_content(at: &Path) -> Fault {
         format!("object {at} exists already, with other content"),
     )
     .hint("nothing is ever overwritten: find out who else writes into this collection")
-}
-
-/// Runs one call of a store under a deadline.
-pub(crate) async fn within<T>(
-    deadline: Duration,
-    action: &str,
-    at: &Path,
-    call: impl Future<Output = object_store::Result<T>>,
-) -> Result<T, Fault> {
-    match tokio::time::timeout(deadline, call).await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => Err(fault(action, at.as_ref(), &error)),
-        Err(_) => Err(Fault::new(
-            ErrorCode::DeadlineExceeded,
-            format!("{action} {at}: no answer within {} s", deadline.as_secs()),
-        )),
-    }
 }
 
 /// The deadline of one step of a listing.

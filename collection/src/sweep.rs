@@ -9,10 +9,11 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::claim::Claim;
+use crate::deadline::within;
 use crate::error::is_refused_removal;
 use crate::layout;
 use crate::names::{DataName, PartName};
-use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE, within};
+use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE};
 
 /// What a sweep removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -34,6 +34,7 @@ mod leader_term;
 mod link;
 mod location;
 mod manifest;
+mod member_checks;
 mod missing_worker;
 mod notes;
 pub mod plan;

@@ -5,8 +5,10 @@ mod azure;
 mod error_tables;
 mod exchange;
 mod gcp;
+mod parameters;
 #[cfg(feature = "pkcs11")]
 mod pkcs11;
+mod response;
 mod sts;
 mod uri;
 mod vault;

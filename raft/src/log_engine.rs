@@ -1,16 +1,24 @@
 //! The file `raft.redb`: log entries, vote, committed and purged marks, snapshot pointer. Synchronous.
 
 use holdfast_env::{Disk, RedbFile};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{Digest, ErrorCode, Fault};
 use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{PoisonError, RwLock};
 
 use crate::record;
-use crate::snapshot::SnapshotPointer;
 use crate::type_config::{Entry, LogId, Vote};
 use openraft::entry::RaftEntry;
+use serde::{Deserialize, Serialize};
+
+/// The current snapshot, as the raft log's file names it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SnapshotPointer {
+    pub(crate) name: String,
+    pub(crate) length: u64,
+    pub(crate) digest: Digest,
+}
 
 const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("entries");
 const MARKS: TableDefinition<&str, &[u8]> = TableDefinition::new("marks");
@@ -272,7 +280,7 @@ pub(crate) fn missing(path: &str, index: u64) -> io::Error {
     )
 }
 
-fn put<T: serde::Serialize>(
+fn put<T: Serialize>(
     marks: &mut redb::Table<'_, &'static str, &'static [u8]>,
     name: &'static str,
     value: &T,

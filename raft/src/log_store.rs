@@ -27,10 +27,9 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::config::MAX_APPEND_SIZE;
-use crate::log_engine::{Engine, LogWrite, encode_entry, missing};
+use crate::log_engine::{Engine, LogWrite, SnapshotPointer, encode_entry, missing};
 use crate::log_tail::Tail;
 use crate::log_writer::LogWriter;
-use crate::snapshot::SnapshotPointer;
 use crate::type_config::{Entry, LogId, TypeConfig, Vote};
 
 /// The log's file in a node's directory.

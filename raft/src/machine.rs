@@ -7,9 +7,10 @@ use std::fmt::{self, Debug};
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use crate::snapshot::SnapshotHeader;
-use crate::type_config::{Entry, position_of};
-use openraft::EntryPayload;
+use crate::type_config::{Entry, LogId, SnapshotMeta, StoredMembership, position_of};
+use openraft::{BasicNode, EntryPayload, Membership};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// What raft replicates: a pure state machine. The same commands in the same order give the same state, outcomes and digest
 /// on every node. Clones are cheap: a snapshot is encoded from one while commands go on being applied.
@@ -191,5 +192,34 @@ impl<S: StateMachine> Machine for SharedMachine<S> {
 
     fn digest(&self) -> (LogPosition, Digest) {
         self.read(|applied| (applied.position(), applied.machine.digest()))
+    }
+}
+
+/// What a snapshot says besides the state.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SnapshotHeader {
+    pub(crate) last: Option<LogId>,
+    pub(crate) membership: StoredMembership,
+    /// Nodes that were members once and are not any more. Their ids are not given out again.
+    pub(crate) retired: BTreeSet<u64>,
+}
+
+impl SnapshotHeader {
+    /// Takes a new set of members.
+    pub(crate) fn change_members(&mut self, id: LogId, members: Membership<u64, BasicNode>) {
+        let left = self
+            .membership
+            .nodes()
+            .map(|(node, _)| *node)
+            .filter(|node| members.get_node(node).is_none());
+        self.retired.extend(left);
+        self.membership = StoredMembership::new(Some(id), members);
+    }
+
+    pub(crate) fn meta(&self) -> SnapshotMeta {
+        SnapshotMeta {
+            last_log_id: self.last,
+            last_membership: self.membership.clone(),
+        }
     }
 }

@@ -8,8 +8,8 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-use crate::machine::{Encoder, Machine};
-use crate::snapshot::{SnapshotFile, SnapshotHeader, SnapshotStore};
+use crate::machine::{Encoder, Machine, SnapshotHeader};
+use crate::snapshot::{SnapshotFile, SnapshotStore};
 use crate::type_config::{LogId, OutcomeBytes, SnapshotMeta, StoredMembership, TypeConfig};
 
 type SnapshotOf = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>;

@@ -12,20 +12,18 @@
 
 use holdfast_env::{BlockFile, Env};
 use holdfast_types::{Digest, Hasher};
-use openraft::{BasicNode, Membership};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::config::SNAPSHOT_CHUNK_SIZE;
-use crate::log_engine::LogWrite;
+use crate::log_engine::{LogWrite, SnapshotPointer};
 use crate::log_store::LogReader;
 use crate::log_writer::LogWriter;
-use crate::machine::Encoder;
+use crate::machine::{Encoder, SnapshotHeader};
 use crate::record;
-use crate::type_config::{LogId, SnapshotMeta, StoredMembership};
+use crate::type_config::SnapshotMeta;
 
 const PREFIX: &str = "snapshot-";
 
@@ -34,43 +32,6 @@ const INCOMING: &str = "snapshot-incoming-";
 
 /// First bytes of a snapshot file.
 const MAGIC: &[u8; 8] = b"HFSNAP01";
-
-/// What a snapshot says besides the state.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct SnapshotHeader {
-    pub(crate) last: Option<LogId>,
-    pub(crate) membership: StoredMembership,
-    /// Nodes that were members once and are not any more. Their ids are not given out again.
-    pub(crate) retired: BTreeSet<u64>,
-}
-
-impl SnapshotHeader {
-    /// Takes a new set of members.
-    pub(crate) fn change_members(&mut self, id: LogId, members: Membership<u64, BasicNode>) {
-        let left = self
-            .membership
-            .nodes()
-            .map(|(node, _)| *node)
-            .filter(|node| members.get_node(node).is_none());
-        self.retired.extend(left);
-        self.membership = StoredMembership::new(Some(id), members);
-    }
-
-    pub(crate) fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta {
-            last_log_id: self.last,
-            last_membership: self.membership.clone(),
-        }
-    }
-}
-
-/// The current snapshot, as the raft log's file names it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SnapshotPointer {
-    pub(crate) name: String,
-    pub(crate) length: u64,
-    pub(crate) digest: Digest,
-}
 
 /// A complete snapshot on disk, open. What openraft hands around. It stays readable when a newer one takes its place.
 #[derive(Debug, Clone)]

@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::disk_watch::{self, FreeSpace};
 use crate::identity::Identity;
 use crate::leadership::{Participation, WatchInputs};
-use crate::log_engine::storage_fault;
+use crate::log_engine::{SnapshotPointer, storage_fault};
 use crate::log_store::{LogReader, LogStore};
 use crate::log_writer::LogWriter;
 use crate::machine::Machine;
@@ -21,7 +21,7 @@ use crate::membership_watch;
 use crate::network::Network;
 use crate::newcomer::ConfirmedLeader;
 use crate::peers::Peers;
-use crate::snapshot::{SnapshotPointer, SnapshotStore};
+use crate::snapshot::SnapshotStore;
 use crate::type_config::{Runtime, TypeConfig};
 
 /// Opens everything and starts raft.

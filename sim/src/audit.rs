@@ -19,8 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::bank::{self, ACCOUNTS, DATABASE};
-use crate::operator::chain_of;
-use crate::oracle::STAYS;
+use crate::oracle::{STAYS, chain_of};
 use crate::outcome::Failure;
 use crate::places::{LOG_SOURCE, SOURCE, SPARE, member_record};
 use crate::script::{Script, surely};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::bank::DATABASE;
 use crate::config::Config;
-use crate::oracle::{Oracle, STAYS, is_terminal, judge};
+use crate::oracle::{Oracle, STAYS, chain_of, is_terminal, judge};
 use crate::outcome::Failure;
 use crate::places::{COLLECTION, LOG_COLLECTION, LOG_SOURCE, LOG_SPARE, SOURCE, SPARE};
 use crate::scenario::Scenario;
@@ -302,15 +302,6 @@ impl Operator {
                 format!("one key made jobs {} and {}", first.job, second.job),
             ));
         }
-    }
-}
-
-/// The subdirectory of the chain that a layer's path belongs to.
-pub(crate) fn chain_of(path: &str) -> String {
-    match path.strip_prefix("incrementals/") {
-        // `incrementals/YYYY/MM/DD-HHMMSS.ss/…`
-        Some(rest) => rest.splitn(4, '/').take(3).collect::<Vec<_>>().join("/"),
-        None => path.to_owned(),
     }
 }
 

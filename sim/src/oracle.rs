@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::operator::chain_of;
 use crate::outcome::Failure;
 use crate::trace;
 
@@ -187,6 +186,15 @@ impl Oracle {
             })
             .collect();
         lines.join("; ")
+    }
+}
+
+/// The subdirectory of the chain that a layer's path belongs to.
+pub(crate) fn chain_of(path: &str) -> String {
+    match path.strip_prefix("incrementals/") {
+        // `incrementals/YYYY/MM/DD-HHMMSS.ss/…`
+        Some(rest) => rest.splitn(4, '/').take(3).collect::<Vec<_>>().join("/"),
+        None => path.to_owned(),
     }
 }
 

@@ -3,6 +3,8 @@
 
 mod aggregate;
 mod compare;
+mod context;
+mod functions;
 mod infer;
 mod like;
 mod scalar;
@@ -11,6 +13,7 @@ mod select;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use context::EvalContext;
 pub(crate) use infer::columns_of_select;
-pub(crate) use scalar::{EvalContext, constant, to_int};
+pub(crate) use scalar::{constant, to_int};
 pub(crate) use select::{columns_of_values, evaluate, values};

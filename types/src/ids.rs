@@ -6,7 +6,6 @@ use std::str::FromStr;
 
 use crate::digest::Digest;
 use crate::error::{ErrorCode, Fault};
-use crate::schedule::ScheduleId;
 use crate::time::Timestamp;
 
 macro_rules! numeric_id {
@@ -260,5 +259,25 @@ impl RequestKey {
     #[must_use]
     pub fn is_of_a_run(&self) -> bool {
         self.0.starts_with(RUN)
+    }
+}
+
+/// A schedule. Chosen like a [`JobId`].
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
+#[serde(transparent)]
+pub struct ScheduleId(pub u64);
+
+impl From<JobId> for ScheduleId {
+    /// A schedule's id is drawn as one of a job: the two never meet, for each is drawn once.
+    fn from(id: JobId) -> Self {
+        Self(id.0)
+    }
+}
+
+impl fmt::Display for ScheduleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
     }
 }

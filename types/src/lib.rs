@@ -50,7 +50,7 @@ pub use error::{ErrorCode, Fault};
 pub use findings::Findings;
 pub use ids::{
     ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId, RelationId,
-    RequestKey, SourceName, TaskId, WorkerId,
+    RequestKey, ScheduleId, SourceName, TaskId, WorkerId,
 };
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
 pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions};
@@ -65,7 +65,7 @@ pub use restore_options::{NEXT_STEP, RestoreOptions};
 pub use row_sum::RowSum;
 pub use schedule::{
     BackupTemplate, Cadence, NewSchedule, OnFailure, OnPrevious, Pairing, RunResult,
-    ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun,
+    ScheduleChange, ScheduleVerb, ScheduledLayer, ScheduledRun,
 };
 pub use schedule_keys::{FormerKeys, ScheduleKeys};
 pub use seal::SealedBytes;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use crate::access::CollectionAccess;
 use crate::error::{ErrorCode, Fault};
-use crate::ids::{JobId, SourceName};
+use crate::ids::{JobId, ScheduleId, SourceName};
 use crate::job_options::JobOptions;
 use crate::locality::Locality;
 use crate::schedule_keys::ScheduleKeys;
@@ -125,26 +125,6 @@ pub struct ScheduledRun {
     pub schedule: ScheduleId,
     /// The time at which the run was due.
     pub due: Timestamp,
-}
-
-/// A schedule. Chosen like a [`JobId`].
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
-)]
-#[serde(transparent)]
-pub struct ScheduleId(pub u64);
-
-impl From<JobId> for ScheduleId {
-    /// A schedule's id is drawn as one of a job: the two never meet, for each is drawn once.
-    fn from(id: JobId) -> Self {
-        Self(id.0)
-    }
-}
-
-impl fmt::Display for ScheduleId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
 }
 
 /// What an operator asks of a schedule.

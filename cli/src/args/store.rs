@@ -3,8 +3,10 @@
 use clap::Args;
 use holdfast_collection::{StoreLimit, StoreOptions};
 use holdfast_env::{Env, without_mark};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::sync::Arc;
+
+use crate::text_file::read_file;
 
 /// What a process allows stores.
 #[derive(Debug, Clone, Default, Args)]
@@ -31,7 +33,7 @@ impl StoreArgs {
     pub(crate) async fn options(&self, env: &Env) -> Result<StoreOptions, Fault> {
         let certificates: Option<Arc<[u8]>> = match self.store_ca.clone() {
             None => None,
-            Some(path) => Some(without_mark(&read(env, path).await?).into()),
+            Some(path) => Some(without_mark(&read_file(env, path).await?).into()),
         };
         Ok(StoreOptions {
             external_io_dir: self.external_io_dir.clone(),
@@ -41,18 +43,4 @@ impl StoreArgs {
             limits: self.store_limit.clone(),
         })
     }
-}
-
-/// Reads a small file.
-pub(crate) async fn read(env: &Env, path: String) -> Result<Vec<u8>, Fault> {
-    let disk = Arc::clone(&env.disk);
-    env.blocking(move || {
-        disk.read(&path).map_err(|error| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!("cannot read the file {path}: {error}"),
-            )
-        })
-    })
-    .await
 }

@@ -20,9 +20,10 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{follow_to_end, report};
 use crate::keys;
-use crate::local::{LOCAL_SOURCE, LocalCluster, StateDirectory};
+use crate::local::{LocalCluster, StateDirectory};
 use crate::one_shot::{OneShot, read_server};
 use crate::server_address::{ServerAddress, is_server_address};
+use crate::server_identity::LOCAL_SOURCE;
 use crate::typed_line::without_secrets;
 use crate::views::DryRunView;
 

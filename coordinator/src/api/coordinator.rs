@@ -15,10 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::job_filter::JobFilter;
-use super::job_view::{ViewContext, job_view, listed_view};
+use super::job_view::{job_view, listed_view};
 use super::passing::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::{
-    check, cluster, collections, connections, holds, keys, protection, residency, users, watch,
+    ViewContext, check, cluster, collections, connections, holds, keys, protection, residency,
+    users, watch,
 };
 use crate::core::Core;
 use crate::replica::unexpected;

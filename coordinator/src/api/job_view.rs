@@ -4,11 +4,10 @@ use holdfast_ledger::{
     ExpiredChain, Job, JobNote, JobProgress, Ledger, MemberProgress, RunningTask,
 };
 use holdfast_proto::{fault_to_wire, v1};
-use holdfast_types::{JobSpec, JobState, Millis, NodeId, RestoreSpec, Target, Timestamp};
-use std::time::Duration;
+use holdfast_types::{JobSpec, JobState, Millis, RestoreSpec, Target, Timestamp};
 
 use super::job_waits::{WAITING_FOR, job_waits, stuck_tasks, waiting_lines};
-use crate::leader_term::LeaderTerm;
+use super::view_context::ViewContext;
 use crate::notes::Rate;
 
 /// Problems of a job in a list at most.
@@ -16,19 +15,6 @@ const LISTED_PROBLEMS: usize = 3;
 
 /// What a restore brings that is named at most.
 const RESTORED: usize = 100;
-
-/// The time and the leader state that a view is built from.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ViewContext<'a> {
-    /// Wall time.
-    pub(crate) now: Timestamp,
-    /// Monotonic time.
-    pub(crate) monotonic: Duration,
-    /// The term, on the leader: without it there are no rates, activities and errors.
-    pub(crate) term: Option<&'a LeaderTerm>,
-    /// The leader and since when it accepts no new work, if it has no room for that.
-    pub(crate) cramped: Option<(NodeId, Timestamp)>,
-}
 
 /// The view of a job in a list, which has room for its first problems only.
 pub(crate) fn listed_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> v1::Job {

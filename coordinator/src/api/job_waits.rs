@@ -4,7 +4,7 @@ use holdfast_ledger::{Job, JobProgress, Ledger, Outage, RunningTask, StarvedMemb
 use holdfast_proto::v1;
 use holdfast_types::{JobState, Locality, Millis, Party, Phase, Timestamp};
 
-use super::job_view::ViewContext;
+use super::view_context::ViewContext;
 
 const CRAMPED: &str = "its disk is nearly full, and no other coordinator can lead";
 /// A task that has not moved for this long is named. An error that names nobody is a wait of its own only then, for most pass at once.

@@ -23,15 +23,16 @@ mod residency;
 mod restores;
 mod slot_holders;
 mod users;
+mod view_context;
 mod watch;
 
-pub(crate) use check::look_at_all;
 pub(crate) use cluster::{ensure_identity, init_cluster};
 pub use control_limits::ControlLimits;
 pub use control_service::{ControlService, MAX_CONTROL_MESSAGE};
 pub use coordinator::Coordinator;
-pub(crate) use job_view::{ViewContext, path_of, standstill};
+pub(crate) use job_view::{path_of, standstill};
 pub(crate) use job_waits::starved_text;
 pub use passing::PASSED_ON;
 pub(crate) use peers::{Peers, all_read, watch_peers};
 pub(crate) use slot_holders::is_foreign;
+pub(crate) use view_context::ViewContext;

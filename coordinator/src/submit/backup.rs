@@ -12,10 +12,10 @@ use holdfast_types::{
     incremental_subdir,
 };
 
-use super::compaction::submit_compaction;
+use super::target::read_target;
 use super::{
-    catch_up, check_job_options, earlier_job, execution_locality, job_options, own_key, part_size,
-    propose, request_key, target::read_target,
+    catch_up, check_job_options, earlier_job, execution_locality, job_options, part_size, propose,
+    request_key,
 };
 use crate::core::Core;
 use crate::encryption::{OpenChain, new_chain, open_chain, read_ring};
@@ -82,19 +82,6 @@ pub(super) fn read(
         keys: read_ring(request.encryption)?,
         former: Vec::new(),
     })
-}
-
-/// Accepts a backup.
-pub(crate) async fn submit_backup(
-    core: &Core,
-    request: v1::SubmitBackupRequest,
-) -> Result<v1::SubmitJobResponse, Fault> {
-    own_key(&request.request_key)?;
-    if let Some(v1::submit_backup_request::Layer::Compact(_)) = &request.layer {
-        return submit_compaction(core, request).await;
-    }
-    let accepted = submit_scheduled(core, request, Vec::new()).await?;
-    Ok(accepted.response)
 }
 
 /// A backup that was accepted.

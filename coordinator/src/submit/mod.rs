@@ -19,7 +19,7 @@ use holdfast_types::{
 use crate::api::path_of;
 use crate::core::Core;
 
-pub(crate) use backup::{is_alone, submit_backup, submit_scheduled, writer};
+pub(crate) use backup::{is_alone, submit_scheduled, writer};
 pub(crate) use compaction::submit_due_compaction;
 pub(crate) use restore::{restore_spec, submit_restore, whole_chain_spec};
 pub(crate) use schedulable::read_template;
@@ -174,4 +174,17 @@ fn path_of_job(core: &Core, job: JobId) -> String {
             .map(|job| path_of(job.spec()))
             .unwrap_or_default()
     })
+}
+
+/// Accepts a backup.
+pub(crate) async fn submit_backup(
+    core: &Core,
+    request: v1::SubmitBackupRequest,
+) -> Result<v1::SubmitJobResponse, Fault> {
+    own_key(&request.request_key)?;
+    if let Some(v1::submit_backup_request::Layer::Compact(_)) = &request.layer {
+        return compaction::submit_compaction(core, request).await;
+    }
+    let accepted = submit_scheduled(core, request, Vec::new()).await?;
+    Ok(accepted.response)
 }

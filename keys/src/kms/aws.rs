@@ -16,10 +16,11 @@ use zeroize::Zeroizing;
 
 use super::error_tables::{AWS_KMS, ErrorClass};
 use super::exchange::{
-    KmsClient, KmsEnvironment, KmsResponse, from_base64, refused, request, to_base64, wrapped,
+    KmsClient, KmsEnvironment, from_base64, refused, request, to_base64, wrapped,
 };
+use super::parameters::{Parameters, invalid};
+use super::response::KmsResponse;
 use super::sts::{assume, read_roles};
-use super::uri::{Parameters, invalid};
 use super::{Kms, UnwrapOutcome};
 use crate::secret::Secret;
 

@@ -12,8 +12,9 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 use super::error_tables::{AZURE_LOGIN, AZURE_MACHINE, AZURE_VAULT, ErrorClass};
-use super::exchange::{KmsClient, KmsEnvironment, KmsResponse, form, refused, request};
-use super::uri::{Parameters, invalid};
+use super::exchange::{KmsClient, KmsEnvironment, form, refused, request};
+use super::parameters::{Parameters, invalid};
+use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
 use crate::secret::Secret;
 

@@ -1,6 +1,6 @@
 //! The meaning of each service's error responses, from its documentation: one table for each.
 
-use super::exchange::KmsResponse;
+use super::response::KmsResponse;
 
 /// The class of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

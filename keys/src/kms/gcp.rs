@@ -15,9 +15,10 @@ use zeroize::Zeroizing;
 
 use super::error_tables::{ErrorClass, GOOGLE_KMS};
 use super::exchange::{
-    KmsClient, KmsEnvironment, KmsResponse, from_base64, refused, request, to_base64, wrapped,
+    KmsClient, KmsEnvironment, from_base64, refused, request, to_base64, wrapped,
 };
-use super::uri::{Parameters, invalid};
+use super::parameters::{Parameters, invalid};
+use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
 use crate::secret::Secret;
 

@@ -19,7 +19,7 @@ use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use zeroize::Zeroizing;
 
-use super::uri::invalid;
+use super::parameters::invalid;
 use super::{Kms, UnwrapOutcome};
 use crate::secret::Secret;
 

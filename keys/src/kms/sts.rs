@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::aws::sign;
 use super::error_tables::AWS_STS;
 use super::exchange::{KmsClient, form, refused, request};
-use super::uri::invalid;
+use super::parameters::invalid;
 
 /// The duration of a session, in seconds: the shortest that AWS allows.
 const SESSION: &str = "900";

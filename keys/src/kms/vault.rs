@@ -13,10 +13,9 @@ use url::Url;
 use zeroize::Zeroizing;
 
 use super::error_tables::{ErrorClass, VAULT};
-use super::exchange::{
-    KmsClient, KmsEnvironment, KmsResponse, from_base64, refused, request, to_base64,
-};
-use super::uri::{Parameters, invalid};
+use super::exchange::{KmsClient, KmsEnvironment, from_base64, refused, request, to_base64};
+use super::parameters::{Parameters, invalid};
+use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
 use crate::secret::Secret;
 

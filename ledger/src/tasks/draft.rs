@@ -9,7 +9,9 @@ use holdfast_types::{ErrorCode, Fault, PlannedSpan, Relation, RelationId, Sealed
 use serde::{Deserialize, Serialize};
 
 use super::segment::Segment;
-use super::table::MAX_SPANS;
+
+/// Spans in one job: four times the size that the memory budget was measured at.
+pub(crate) const MAX_SPANS: u32 = 4_000_000;
 
 /// The longest bound that a planner may propose, in sealed bytes: it keeps a task, and all that carries it, bounded.
 const MAX_BOUND_BYTES: usize = 64 * 1024;

@@ -13,9 +13,6 @@ use super::view::{TaskKind, TaskView};
 use super::work::{Lease, LeaseState};
 use holdfast_types::ByteCount;
 
-/// Spans in one job: four times the size that the memory budget was measured at.
-pub(crate) const MAX_SPANS: u32 = 4_000_000;
-
 /// A task's position in the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TaskIndex {

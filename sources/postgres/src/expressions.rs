@@ -8,8 +8,8 @@ use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+use crate::identifier::quote;
 use crate::layout::Oid;
-use crate::schema::join_paths;
 use crate::session::Session;
 use crate::text_row::ask;
 
@@ -179,4 +179,14 @@ async fn all_uses(session: &Session, sql: &str) -> Result<BTreeSet<String>, Faul
         uses.extend(row.list(0)?);
     }
     Ok(uses)
+}
+
+/// One search path of several, and of schemas.
+pub(crate) fn join_paths<'a>(
+    paths: impl IntoIterator<Item = String>,
+    schemas: impl IntoIterator<Item = &'a str>,
+) -> String {
+    let paths = paths.into_iter().filter(|path| !path.trim().is_empty());
+    let schemas = schemas.into_iter().map(quote);
+    paths.chain(schemas).collect::<Vec<_>>().join(", ")
 }

@@ -245,3 +245,26 @@ impl PostgresMember {
         }
     }
 }
+
+/// Databases in which to look for the others.
+const FALLBACK_DATABASES: [&str; 2] = ["postgres", "template1"];
+
+/// A session in the database of the address or, if that was dropped since or never was there, in one that almost every server has: all
+/// databases are seen from each.
+async fn any_database(member: &PostgresMember) -> Result<Session, Fault> {
+    let mut outcome = Session::connect(&member.env, &member.dsn, Purpose::Control).await;
+    for other in FALLBACK_DATABASES
+        .into_iter()
+        .filter(|it| *it != member.dsn.database)
+    {
+        match &outcome {
+            Err(fault) if fault.code == ErrorCode::NotFound => {}
+            _ => break,
+        }
+        // The first error says what is wrong with the address.
+        if let Ok(session) = member.control(other).await {
+            outcome = Ok(session);
+        }
+    }
+    outcome
+}

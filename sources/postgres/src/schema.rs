@@ -20,7 +20,7 @@ pub use dump_exclusions::DumpExclusions;
 pub(crate) use entry::PG_CLASS;
 pub use entry::{Entry, EntryId, Kind, Section};
 pub use lookup::{Lookup, Lookups};
-pub(crate) use lookup::{Uses, application_path, join_paths};
+pub(crate) use lookup::{Uses, application_path};
 pub use plan::{
     IndexStep, OrderedStep, Ownership, Plan, PlanOptions, SplitConstraint, Step, ValidatedStep,
 };

@@ -3,16 +3,10 @@
 use std::cmp::Ordering;
 
 use super::compare::order;
+use super::functions::{is_aggregate, unknown_function};
 use crate::error::{SqlError, state};
 use crate::rows::Value;
 use crate::syntax::expression::{Call, Expr};
-
-const AGGREGATES: [&str; 7] = ["avg", "bool_and", "bool_or", "count", "max", "min", "sum"];
-
-/// Whether a function is an aggregate.
-pub(super) fn is_aggregate(function: &str) -> bool {
-    AGGREGATES.contains(&function)
-}
 
 /// Whether an expression holds an aggregate.
 pub(super) fn holds_aggregate(expr: &Expr) -> bool {
@@ -42,7 +36,7 @@ pub(super) fn aggregate(call: &Call, mut values: Vec<Value>) -> Result<Value, Sq
         },
         "bool_and" => all(&values, false),
         "bool_or" => all(&values, true),
-        other => Err(super::scalar::unknown_function(other, call.arguments.len())),
+        other => Err(unknown_function(other, call.arguments.len())),
     }
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use holdfast_client::parse_interval;
 
-use super::scalar::EvalContext;
+use super::context::EvalContext;
 use crate::error::{SqlError, state};
 use crate::rows::{ColumnType, Value};
 
@@ -140,4 +140,9 @@ pub(super) fn order(left: &Value, right: &Value) -> Ordering {
             .flatten()
             .unwrap_or(Ordering::Equal),
     }
+}
+
+pub(super) fn mismatch(what: &str, value: &Value) -> SqlError {
+    let name = type_of(value).map_or("unknown", name_of);
+    SqlError::new(state::DATATYPE_MISMATCH, format!("{what} {name}"))
 }

@@ -1,6 +1,6 @@
 //! LIKE and ILIKE.
 
-use super::scalar::mismatch;
+use super::compare::mismatch;
 use crate::error::SqlError;
 use crate::rows::Value;
 

@@ -5,7 +5,9 @@ use std::cmp::Ordering;
 use holdfast_client::Zone;
 use holdfast_types::Timestamp;
 
-use super::compare::{compare_typed, name_of, read_as, read_time, type_of};
+use super::compare::{compare_typed, mismatch, name_of, read_as, read_time, type_of};
+use super::context::EvalContext;
+use super::functions::unknown_function;
 use super::like::like;
 use crate::error::{SqlError, state};
 use crate::rows::{Column, ColumnType, Value};
@@ -14,19 +16,6 @@ use crate::syntax::expression::{
 };
 use crate::syntax::words::nearest;
 use crate::times::{show_interval, time_in, time_of};
-
-/// The values that an expression can use besides its rows.
-#[derive(Debug, Clone)]
-pub(crate) struct EvalContext<'a> {
-    /// The values of its placeholders.
-    pub(crate) parameters: &'a [Value],
-    pub(crate) now: Timestamp,
-    /// The session's time zone. Times without an offset are read in it, and all times are shown in it.
-    pub(crate) zone: &'a Zone,
-    pub(crate) user: &'a str,
-    pub(crate) database: &'a str,
-    pub(crate) version: &'a str,
-}
 
 /// A row with its columns.
 #[derive(Debug, Clone, Copy)]
@@ -229,11 +218,6 @@ pub(super) fn truth(value: Value) -> Result<Option<bool>, SqlError> {
         },
         other => Err(mismatch("a condition must be of type bool, not", &other)),
     }
-}
-
-pub(super) fn mismatch(what: &str, value: &Value) -> SqlError {
-    let name = type_of(value).map_or("unknown", name_of);
-    SqlError::new(state::DATATYPE_MISMATCH, format!("{what} {name}"))
 }
 
 fn out_of_range() -> SqlError {
@@ -485,48 +469,5 @@ fn call(context: &EvalContext<'_>, row: Row<'_>, call: &Call) -> Result<Value, S
         ("floor", [Value::Float(number)]) => Ok(Value::Float(number.floor())),
         ("ceil", [Value::Float(number)]) => Ok(Value::Float(number.ceil())),
         (name, _) => Err(unknown_function(name, arguments.len())),
-    }
-}
-
-/// Functions, for errors and suggestions.
-const FUNCTIONS: [&str; 20] = [
-    "abs",
-    "avg",
-    "bool_and",
-    "bool_or",
-    "ceil",
-    "coalesce",
-    "count",
-    "current_database",
-    "current_schema",
-    "current_user",
-    "floor",
-    "length",
-    "lower",
-    "max",
-    "min",
-    "now",
-    "round",
-    "sum",
-    "upper",
-    "version",
-];
-
-pub(super) fn unknown_function(name: &str, arguments: usize) -> SqlError {
-    if super::aggregate::is_aggregate(name) {
-        return SqlError::new(
-            state::GROUPING_ERROR,
-            format!(
-                "{name}() cannot stand here, or not with {arguments} arguments: aggregates stand in the list of SELECT and in ORDER BY"
-            ),
-        );
-    }
-    let error = SqlError::new(
-        state::UNDEFINED_FUNCTION,
-        format!("there is no function {name}() with such arguments"),
-    );
-    match nearest(name, FUNCTIONS) {
-        Some(meant) => error.hint(format!("did you mean {meant}?")),
-        None => error.hint(format!("there are {}", FUNCTIONS.join(", "))),
     }
 }

@@ -2,10 +2,12 @@
 
 use std::cmp::Ordering;
 
-use super::aggregate::{aggregate, holds_aggregate, is_aggregate};
+use super::aggregate::{aggregate, holds_aggregate};
 use super::compare::order;
+use super::context::EvalContext;
+use super::functions::{is_aggregate, unknown_function};
 use super::infer::columns_of_select;
-use super::scalar::{EvalContext, Row, scalar, to_int, truth};
+use super::scalar::{Row, scalar, to_int, truth};
 use crate::error::{SqlError, state};
 use crate::rows::{Column, Rows, Value};
 use crate::syntax::expression::{Expr, Order, Select, SelectItem};
@@ -272,10 +274,7 @@ impl<'a> Scope<'a> {
                         }
                     }
                     arguments => {
-                        return Err(super::scalar::unknown_function(
-                            &call.function,
-                            arguments.len(),
-                        ));
+                        return Err(unknown_function(&call.function, arguments.len()));
                     }
                 }
                 aggregate(call, values)

@@ -8,9 +8,9 @@ use holdfast_types::{
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::api::look_at_all;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
+use crate::member_checks::look_at_all;
 
 /// Whoever asked for the restore waits for what the members say.
 const PATIENCE: Duration = Duration::from_secs(10);

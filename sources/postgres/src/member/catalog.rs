@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 use super::definition_marks::DefinitionState;
 use super::left_out::Omissions;
 use crate::changes::ChangePosition;
-use crate::expressions::Expression;
+use crate::expressions::{Expression, join_paths};
 use crate::globals::DatabaseFacts;
 use crate::hold::HoldNames;
 use crate::layout::{DefinitionReason, Handling, Layout, Lsn, Oid};
 use crate::restore::MaterializedView;
-use crate::schema::{PG_CLASS, application_path, join_paths};
+use crate::schema::{PG_CLASS, application_path};
 
 /// The newest version: relations may share objects.
 pub const VERSION: u32 = 2;

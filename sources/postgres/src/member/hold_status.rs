@@ -3,8 +3,7 @@
 use holdfast_source::HoldStatus;
 use holdfast_types::{ErrorCode, Fault, HoldId};
 
-use super::holds::any_database;
-use super::{PostgresMember, budget};
+use super::{PostgresMember, any_database, budget};
 use crate::catalog::databases;
 use crate::hold::{self, HoldNames, PREFIX, SlotState, WalStatus};
 use crate::session::Session;

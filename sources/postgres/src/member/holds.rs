@@ -5,17 +5,14 @@ use holdfast_types::{ErrorCode, Fault, HoldId, Position};
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::PostgresMember;
 use super::catalog::end_after;
+use super::{PostgresMember, any_database};
 use crate::catalog::{Database, databases};
 use crate::hold;
-use crate::session::{Purpose, Session, is_lasting};
+use crate::session::{Session, is_lasting};
 
 /// Databases that are looked into at once.
 const AT_ONCE: usize = 3;
-
-/// Databases in which to look for the others.
-const OTHERS: [&str; 2] = ["postgres", "template1"];
 
 /// Holds of which this process has placed nothing on the server, because the backup took none.
 #[derive(Debug, Default)]
@@ -84,23 +81,6 @@ pub(super) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(),
     // One database that cannot be entered must not keep the others' log.
     let released: Vec<_> = stream::iter(releases).buffered(AT_ONCE).collect().await;
     released.into_iter().collect()
-}
-
-/// A session in the database of the address or, if that was dropped since or never was there, in one that almost every server has: all
-/// databases are seen from each.
-pub(super) async fn any_database(member: &PostgresMember) -> Result<Session, Fault> {
-    let mut outcome = Session::connect(&member.env, &member.dsn, Purpose::Control).await;
-    for other in OTHERS.into_iter().filter(|it| *it != member.dsn.database) {
-        match &outcome {
-            Err(fault) if fault.code == ErrorCode::NotFound => {}
-            _ => break,
-        }
-        // The first error says what is wrong with the address.
-        if let Ok(session) = member.control(other).await {
-            outcome = Ok(session);
-        }
-    }
-    outcome
 }
 
 async fn release_one(

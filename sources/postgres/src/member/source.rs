@@ -10,8 +10,8 @@ use holdfast_types::{
 };
 
 use super::{
-    PostgresMember, begin, check, compact, definitions, hold_status, holds, missing, read, settle,
-    taken,
+    PostgresMember, any_database, begin, check, compact, definitions, hold_status, holds, missing,
+    read, settle, taken,
 };
 
 #[async_trait]
@@ -75,7 +75,7 @@ impl LoggedSource for PostgresMember {
     }
 
     async fn look_at_holds(&self) -> Result<Vec<HoldStatus>, Fault> {
-        let session = holds::any_database(self).await?;
+        let session = any_database(self).await?;
         hold_status::all(self, &session).await
     }
 

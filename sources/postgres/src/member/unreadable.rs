@@ -6,8 +6,7 @@
 use holdfast_source::LoggedBackup;
 use holdfast_types::{ErrorCode, Fault};
 
-use super::PostgresMember;
-use super::holds::any_database;
+use super::{PostgresMember, any_database};
 use crate::hold::{self, HoldNames};
 use crate::identifier::qualified;
 use crate::layout::Layout;

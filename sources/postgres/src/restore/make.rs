@@ -140,3 +140,14 @@ pub(super) fn is_of_names(fault: &Fault) -> bool {
     let is_of_names = |state: &str| state.starts_with("42") && state != "42501";
     sql_state(fault).is_some_and(is_of_names) || fault.message.ends_with(CHANGED)
 }
+
+impl Marks {
+    /// Runs a step and leaves its mark, in one transaction. Doing it again changes nothing.
+    ///
+    /// # Errors
+    /// What the server says, naming the step.
+    pub async fn run_once(&self, session: &Session, step: &Step) -> Result<(), Fault> {
+        let context = format!("cannot restore {}", step.name);
+        make(session, Some(self), step, &context).await
+    }
+}

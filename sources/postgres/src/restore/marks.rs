@@ -1,9 +1,7 @@
 //! The marks of a restore: which steps and parts are done. A mark is committed with what it speaks of, or not at all.
 
-use super::make::make;
 use super::name::RestoreName;
 use crate::identifier::{literal, qualified, quote};
-use crate::schema::Step;
 use crate::session::Session;
 use crate::text_row::{ask, run};
 use holdfast_types::Fault;
@@ -180,15 +178,6 @@ impl Marks {
         mark: &str,
     ) -> Result<bool, Fault> {
         begin_in(session, &self.fleeting_table(), mark).await
-    }
-
-    /// Runs a step and leaves its mark, in one transaction. Doing it again changes nothing.
-    ///
-    /// # Errors
-    /// What the server says, naming the step.
-    pub async fn run_once(&self, session: &Session, step: &Step) -> Result<(), Fault> {
-        let context = format!("cannot restore {}", step.name);
-        make(session, Some(self), step, &context).await
     }
 
     /// Makes everything committed so far durable, whatever the session's `synchronous_commit` is.

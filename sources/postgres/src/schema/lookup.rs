@@ -2,9 +2,8 @@
 
 use super::archive::Archive;
 use super::entry::{Entry, EntryId, Kind};
-use crate::expressions::Expression;
+use crate::expressions::{Expression, join_paths};
 use crate::globals::DatabaseFacts;
-use crate::identifier::quote;
 use crate::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,16 +96,6 @@ pub(crate) fn application_path(facts: &DatabaseFacts) -> String {
         .map(|it| it.schema.as_str())
         .collect();
     join_paths([facts.search_path.clone()], extensions)
-}
-
-/// One search path of several, and of schemas.
-pub(crate) fn join_paths<'a>(
-    paths: impl IntoIterator<Item = String>,
-    schemas: impl IntoIterator<Item = &'a str>,
-) -> String {
-    let paths = paths.into_iter().filter(|path| !path.trim().is_empty());
-    let schemas = schemas.into_iter().map(quote);
-    paths.chain(schemas).collect::<Vec<_>>().join(", ")
 }
 
 impl Lookups {

@@ -364,6 +364,13 @@ fn quoted_end(text: &str, quote: char) -> Option<usize> {
     None
 }
 
+impl Entry {
+    /// The owner that it is given; `None` for what belongs to whoever owns something else, as an index does.
+    #[must_use]
+    pub fn own_owner(&self) -> Option<&str> {
+        owner(self).and(self.owner.as_deref())
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

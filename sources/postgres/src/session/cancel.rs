@@ -5,7 +5,8 @@ use std::fmt;
 use std::time::Duration;
 use tokio_postgres::CancelToken;
 
-use super::transport::{self, open};
+use super::error::unreachable;
+use super::transport::open;
 use crate::dsn::Dsn;
 
 /// How long asking for a cancel may take. If it fails, the cut connection ends the statement at the server's next look.
@@ -38,7 +39,7 @@ impl Canceller {
         self.token
             .cancel_query_raw(socket, channel)
             .await
-            .map_err(|error| transport::unreachable(&self.dsn, error.to_string()))
+            .map_err(|error| unreachable(&self.dsn, error.to_string()))
     }
 
     /// The same as a task, for `Drop`. Without a runtime (the process ends) there is nothing to do.

@@ -4,6 +4,8 @@ use holdfast_types::{ErrorCode, Fault};
 use std::borrow::Cow;
 use tokio_postgres::error::{DbError, SqlState};
 
+use crate::dsn::Dsn;
+
 /// How the driver says that it has no password to answer with; there is no other sign of it.
 const NO_PASSWORD: &str = "password missing";
 
@@ -174,6 +176,14 @@ fn hint(state: &SqlState) -> Option<&'static str> {
         }
         _ => return None,
     })
+}
+
+/// The server cannot be reached.
+pub(super) fn unreachable(dsn: &Dsn, reason: String) -> Fault {
+    Fault::new(
+        ErrorCode::Unavailable,
+        format!("{} cannot be reached: {reason}", dsn.address()),
+    )
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use std::sync::Arc;
 
+use super::error::unreachable;
 use crate::dsn::{Dsn, TlsMode};
 use verifier::{AnyServerVerifier, ChainVerifier};
 
@@ -61,7 +62,7 @@ fn handshake_failed(dsn: &Dsn, error: &std::io::Error) -> Fault {
         ))
         .hint("name the authority with sslrootcert; the host must be among the certificate's subjectAltNames for sslmode=verify-full"),
         Some(reason) => refused(format!("no TLS with {}: {reason}", dsn.address())),
-        None => super::transport::unreachable(dsn, format!("the TLS handshake broke off: {error}")),
+        None => unreachable(dsn, format!("the TLS handshake broke off: {error}")),
     }
 }
 

@@ -15,6 +15,7 @@ use tokio_postgres::config::{Config, SslMode, SslNegotiation};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 use super::block_queue::{BlockQueue, Splitter};
+use super::error::unreachable;
 use super::tls;
 use crate::dsn::{Dsn, Host, TlsMode};
 
@@ -109,14 +110,6 @@ async fn ask_for_tls(socket: &mut Box<dyn Socket>) -> io::Result<bool> {
             "what answers there is not PostgreSQL",
         )),
     }
-}
-
-/// The server cannot be reached.
-pub(super) fn unreachable(dsn: &Dsn, reason: String) -> Fault {
-    Fault::new(
-        ErrorCode::Unavailable,
-        format!("{} cannot be reached: {reason}", dsn.address()),
-    )
 }
 
 /// Tells tokio-postgres that a stream is what it is: nothing is negotiated again.

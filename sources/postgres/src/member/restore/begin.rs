@@ -2,18 +2,16 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore, Notes};
-use holdfast_types::{
-    ByteCount, Fault, Globals as Scope, KeyRange, Position, Relation, TableName, Target,
-};
+use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::plan::{Contents, PlannedDatabase};
+use super::plan::{Contents, OWN_DATABASES, PlannedDatabase};
 use super::selection::{SelectedDatabase, SelectedRelation};
 use super::{RestoreReporter, Restorer, absent, skipped_objects};
 use crate::globals::GlobalStatement;
 use crate::layout::Oid;
 use crate::restore::{durable_transaction, usable_tablespaces};
-use crate::schema::{Archive, DumpTool, Kind, OWN_PUBLICATIONS};
+use crate::schema::DumpTool;
 use crate::session::Session;
 use crate::text_row::run;
 
@@ -28,9 +26,6 @@ const LEAST_SPANS: usize = 16;
 
 /// What a base object is taken for where its bytes are not known.
 const OBJECT_BYTES: u64 = 64 << 20;
-
-/// Databases that every server has: without anything in them they are not restored with a whole source.
-pub(super) const OWN_DATABASES: [&str; 2] = ["postgres", "template1"];
 
 /// The bound before a base object, or before a part of the rows that changed.
 pub(super) fn bound(kind: u8, number: u32) -> Bytes {
@@ -102,30 +97,6 @@ pub(super) fn spare_name(restore: &LoggedRestore, name: &str) -> Option<String> 
     let is_own = restore.target == Target::Source && OWN_DATABASES.contains(&name);
     let may_differ = is_own && !restore.notes.is_strict();
     may_differ.then(|| format!("{name}_restored_{}", restore.job))
-}
-
-/// Whether a database is one that every server has, and holds nothing.
-///
-/// Of a restore of globals alone no database is made.
-pub(super) fn is_bare(
-    restore: &LoggedRestore,
-    database: &SelectedDatabase,
-    archive: &Archive,
-) -> bool {
-    if restore.job_options.globals == Scope::Only {
-        return true;
-    }
-    restore.target == Target::Source
-        && OWN_DATABASES.contains(&database.name.as_str())
-        && database.relations.is_empty()
-        && archive.entries.iter().all(|entry| match entry.kind() {
-            Kind::Session | Kind::Database | Kind::Rights | Kind::Remark => true,
-            // Before version 15 it belonged to another role than in a new database of today.
-            Kind::Schema => entry.name == "public",
-            // What the backup itself held on to.
-            Kind::Publication => entry.name.starts_with(OWN_PUBLICATIONS),
-            _ => false,
-        })
 }
 
 /// Makes the roles at once, and each tablespace that can be made: its directory may not be there, and then the default one is used.

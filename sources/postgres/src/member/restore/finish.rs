@@ -8,10 +8,10 @@ use holdfast_types::{ByteCount, Fault, KeyRange, RowCount, RowSum};
 use std::collections::BTreeSet;
 
 use super::absent::{absent, is_of_extension};
-use super::begin::is_bare;
 use super::compare::compare;
 use super::definitions::DatabaseSchema;
 use super::load::parts_of;
+use super::plan::is_bare;
 use super::related_objects::RelatedObjects;
 use super::selection::{SelectedDatabase, TargetDatabase};
 use super::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums};

@@ -5,7 +5,6 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::begin::is_bare;
 use super::definitions::DatabaseSchema;
 use super::selection::{SelectedDatabase, Selection, TargetDatabase};
 use super::skipped_objects::missing_databases;
@@ -17,7 +16,7 @@ use crate::restore::{
     DatabaseRestore, Finding, Level, MISSING_ROLE, RestoredDatabase, TablePlan, TableRestore,
     TargetFacts, listed, overrule, plan_globals,
 };
-use crate::schema::{Entry, EntryId, Kind};
+use crate::schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
 use crate::session::Session;
 
 /// What a restore will make.
@@ -289,4 +288,31 @@ async fn globals(
         .blob(newest.layer, &newest.catalog.globals)
         .await?;
     from_json(&bytes).map(Some)
+}
+
+/// Databases that every server has: without anything in them they are not restored with a whole source.
+pub(super) const OWN_DATABASES: [&str; 2] = ["postgres", "template1"];
+
+/// Whether a database is one that every server has, and holds nothing.
+///
+/// Of a restore of globals alone no database is made.
+pub(super) fn is_bare(
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    archive: &Archive,
+) -> bool {
+    if restore.job_options.globals == Scope::Only {
+        return true;
+    }
+    restore.target == Target::Source
+        && OWN_DATABASES.contains(&database.name.as_str())
+        && database.relations.is_empty()
+        && archive.entries.iter().all(|entry| match entry.kind() {
+            Kind::Session | Kind::Database | Kind::Rights | Kind::Remark => true,
+            // Before version 15 it belonged to another role than in a new database of today.
+            Kind::Schema => entry.name == "public",
+            // What the backup itself held on to.
+            Kind::Publication => entry.name.starts_with(OWN_PUBLICATIONS),
+            _ => false,
+        })
 }

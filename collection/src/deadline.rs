@@ -1,0 +1,28 @@
+//! Deadlines for calls to a store.
+
+use holdfast_types::{ErrorCode, Fault};
+use object_store::path::Path;
+use std::future::Future;
+use std::time::Duration;
+
+use crate::error::fault;
+
+/// The longest that a small operation may take, and that a stream may stand still.
+pub(crate) const CALL_DEADLINE: Duration = Duration::from_secs(30);
+
+/// Runs one call of a store under a deadline.
+pub(crate) async fn within<T>(
+    deadline: Duration,
+    action: &str,
+    at: &Path,
+    call: impl Future<Output = object_store::Result<T>>,
+) -> Result<T, Fault> {
+    match tokio::time::timeout(deadline, call).await {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(error)) => Err(fault(action, at.as_ref(), &error)),
+        Err(_) => Err(Fault::new(
+            ErrorCode::DeadlineExceeded,
+            format!("{action} {at}: no answer within {} s", deadline.as_secs()),
+        )),
+    }
+}

@@ -1,0 +1,102 @@
+//! The parameters of a KMS URI, and the error for an invalid URI.
+
+use holdfast_types::{ErrorCode, Fault};
+use std::collections::BTreeMap;
+use url::Url;
+
+use crate::secret::Secret;
+
+/// For errors.
+const FORMS: &str = "write aws:///KEY?REGION=R&…, gs:///projects/P/locations/L/keyRings/R/cryptoKeys/K?…, \
+azure-kms:///KEY/VERSION?…, vault://HOST:PORT/transit/KEY?… or pkcs11:token=T;object=KEY?module-path=/L.so&…; docs/ENCRYPTION.md has the parameters";
+
+/// The error for a URI. It never repeats a value.
+pub(super) fn invalid(message: impl Into<String>) -> Fault {
+    Fault::new(ErrorCode::InvalidArgument, message).hint(FORMS)
+}
+
+/// The parameters of a URI: each is taken by name, and what is left over is unknown.
+pub(super) struct Parameters {
+    scheme: String,
+    values: BTreeMap<String, String>,
+    secrets: Vec<Secret>,
+}
+
+impl Parameters {
+    pub(super) fn read(url: &Url) -> Result<Self, Fault> {
+        let mut values = BTreeMap::new();
+        for (name, value) in url.query_pairs() {
+            if values
+                .insert(name.to_string(), value.into_owned())
+                .is_some()
+            {
+                return Err(invalid(format!(
+                    "parameter {} is there twice in a {}: URI",
+                    name.escape_debug(),
+                    url.scheme()
+                )));
+            }
+        }
+        Ok(Self {
+            scheme: url.scheme().to_owned(),
+            values,
+            secrets: Vec::new(),
+        })
+    }
+
+    /// An optional parameter; an empty one counts as left out.
+    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+        self.values.remove(name).filter(|value| !value.is_empty())
+    }
+
+    /// A required one.
+    pub(super) fn need(&mut self, name: &str) -> Result<String, Fault> {
+        let scheme = &self.scheme;
+        let missing = format!("a {scheme}: URI needs the parameter {name}");
+        self.take(name).ok_or_else(|| invalid(missing))
+    }
+
+    /// An optional one that is secret.
+    pub(super) fn take_secret(&mut self, name: &str) -> Option<Secret> {
+        let secret = Secret::new(self.take(name)?);
+        self.secrets.push(secret.clone());
+        Some(secret)
+    }
+
+    /// A required one that is secret.
+    pub(super) fn need_secret(&mut self, name: &str) -> Result<Secret, Fault> {
+        let scheme = &self.scheme;
+        let missing = format!("a {scheme}: URI needs the parameter {name}");
+        self.take_secret(name).ok_or_else(|| invalid(missing))
+    }
+
+    /// Whether the credentials are the process's own.
+    pub(super) fn is_implicit(&mut self) -> Result<bool, Fault> {
+        match self.take("AUTH").as_deref() {
+            None | Some("specified") => Ok(false),
+            Some("implicit") => Ok(true),
+            Some(_) => Err(invalid("AUTH is specified (the usual) or implicit")),
+        }
+    }
+
+    /// Refuses parameters that contradict `AUTH=implicit`.
+    pub(super) fn refuse_with_implicit(&mut self, names: &[&str]) -> Result<(), Fault> {
+        match names.iter().find(|name| self.values.contains_key(**name)) {
+            None => Ok(()),
+            Some(name) => Err(invalid(format!(
+                "{name} contradicts AUTH=implicit, with which the coordinators' own credentials are used"
+            ))),
+        }
+    }
+
+    pub(super) fn finish(self) -> Result<Vec<Secret>, Fault> {
+        match self.values.keys().next() {
+            None => Ok(self.secrets),
+            Some(name) => Err(invalid(format!(
+                "unknown parameter {} in a {}: URI",
+                name.escape_debug(),
+                self.scheme
+            ))),
+        }
+    }
+}

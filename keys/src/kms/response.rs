@@ -1,0 +1,51 @@
+//! The response of a key management service.
+
+use holdfast_types::{ErrorCode, Fault};
+use serde::Deserialize;
+use zeroize::Zeroizing;
+
+/// The most of a service's own words that is repeated in an error.
+const MAX_WORDS: usize = 300;
+
+/// A service's response.
+pub(crate) struct KmsResponse {
+    pub(crate) status: u16,
+    pub(crate) body: Zeroizing<Vec<u8>>,
+}
+
+impl KmsResponse {
+    pub(crate) fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
+    /// The answer as JSON.
+    pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self, who: &str) -> Result<T, Fault> {
+        serde_json::from_slice(&self.body).map_err(|_| {
+            Fault::new(
+                ErrorCode::FailedPrecondition,
+                format!("{who} gave an answer that cannot be understood"),
+            )
+            .hint("does the URI lead to a service of this kind?")
+        })
+    }
+
+    /// The text at a place in the answer's JSON; empty if there is none.
+    pub(super) fn text_at(&self, pointer: &str) -> String {
+        let json: Option<serde_json::Value> = serde_json::from_slice(&self.body).ok();
+        let text = json
+            .as_ref()
+            .and_then(|json| json.pointer(pointer)?.as_str());
+        text.unwrap_or_default().to_owned()
+    }
+
+    /// What a refusal says, in the service's own words, cut.
+    pub(super) fn words(&self) -> String {
+        let text = String::from_utf8_lossy(&self.body);
+        let kms_client: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        kms_client
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(MAX_WORDS)
+            .collect()
+    }
+}
