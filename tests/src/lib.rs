@@ -17,5 +17,6 @@ pub use process::{Output, Process, run, run_with, type_line};
 pub use scrape::scrape;
 pub use servers::{
     Pgbench, Truth, adds_up, content, left_behind, make_bank, record, register_servers,
+    server_with_bank,
 };
 pub use small_disk::SmallDisk;

@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Env;
-use holdfast_postgres_testing::Server;
+use holdfast_postgres_testing::{Options, Server};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -59,6 +59,15 @@ pub fn make_bank(server: &Server, database: &str, scale: u32) {
         database,
         "ALTER TABLE pgbench_history ADD COLUMN number bigserial PRIMARY KEY",
     );
+}
+
+/// Starts a server with a database that [`make_bank`] has filled. Returns the database's name too.
+#[must_use]
+pub fn server_with_bank(scale: u32) -> (Server, String) {
+    let server = Server::start(Options::default());
+    let bank = server.create_database("bank");
+    make_bank(&server, &bank, scale);
+    (server, bank)
 }
 
 /// Clients that move money until they are stopped.

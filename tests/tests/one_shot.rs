@@ -2,7 +2,7 @@
 
 use holdfast_postgres_testing::{Options, Server, SessionPooler};
 use holdfast_tests::{
-    Output, Process, SmallDisk, content, holdfast_binary, left_behind, make_bank, run,
+    Output, Process, SmallDisk, content, holdfast_binary, left_behind, run, server_with_bank,
 };
 use std::path::Path;
 use std::process::Command;
@@ -33,28 +33,32 @@ impl TestDirectory {
     }
 }
 
+/// The command line of a backup that keeps its state in a directory.
+fn backup_line<'a>(dsn: &'a str, into: &'a str, state: &'a str, more: &[&'a str]) -> Vec<&'a str> {
+    let line = [
+        "backup",
+        "--source",
+        dsn,
+        "INTO",
+        into,
+        "--state-dir",
+        state,
+    ];
+    [&line, more].concat()
+}
+
 fn ok(output: &Output) {
     assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
 }
 
 #[test]
 fn back_up_and_restore_with_one_command_each() {
-    let server = Server::start(Options::default());
-    let bank = server.create_database("bank");
-    make_bank(&server, &bank, 2);
+    let (server, bank) = server_with_bank(2);
     server.psql(&bank, "CREATE TABLE numbered (id int PRIMARY KEY, o oid)");
     let place = TestDirectory::new();
     let (dsn, into) = (server.dsn(&bank), place.collection());
     let state = place.path("state");
-    let line = [
-        "backup",
-        "--source",
-        &dsn,
-        "INTO",
-        &into,
-        "--state-dir",
-        &state,
-    ];
+    let line = backup_line(&dsn, &into, &state, &[]);
     let output = run(&line);
     ok(&output);
     assert!(output.stdout.contains("succeeded"), "{}", output.stdout);
@@ -79,21 +83,11 @@ fn back_up_and_restore_with_one_command_each() {
 
 #[test]
 fn a_chain_without_a_cluster() {
-    let server = Server::start(Options::default());
-    let bank = server.create_database("bank");
-    make_bank(&server, &bank, 1);
+    let (server, bank) = server_with_bank(1);
     let place = TestDirectory::new();
     let (dsn, into) = (server.dsn(&bank), place.collection());
     let state = place.path("state");
-    let backup = [
-        "backup",
-        "--source",
-        &dsn,
-        "INTO",
-        &into,
-        "--state-dir",
-        &state,
-    ];
+    let backup = backup_line(&dsn, &into, &state, &[]);
     ok(&run(&[&backup[..], &["--start-chain"]].concat()));
     assert!(!left_behind(&server, &bank).is_empty(), "the log is held");
     server.psql(
@@ -124,16 +118,7 @@ fn a_chain_that_cannot_be_started_is_told() {
     let place = TestDirectory::new();
     let (dsn, into) = (server.dsn(&bank), place.collection());
     let state = place.path("state");
-    let line = [
-        "backup",
-        "--source",
-        &dsn,
-        "INTO",
-        &into,
-        "--state-dir",
-        &state,
-        "--start-chain",
-    ];
+    let line = backup_line(&dsn, &into, &state, &["--start-chain"]);
     let output = run(&line);
     ok(&output);
     assert!(
@@ -146,24 +131,12 @@ fn a_chain_that_cannot_be_started_is_told() {
 
 #[test]
 fn the_same_command_goes_on_where_a_killed_one_stopped() {
-    let server = Server::start(Options::default());
-    let bank = server.create_database("bank");
-    make_bank(&server, &bank, 10);
+    let (server, bank) = server_with_bank(10);
     let place = TestDirectory::new();
     let (dsn, into) = (server.dsn(&bank), place.collection());
     let state = place.path("state");
-    let line = [
-        "backup",
-        "--source",
-        &dsn,
-        "INTO",
-        &into,
-        "--state-dir",
-        &state,
-        "--streams",
-        "1",
-    ];
-    let words = line.map(ToOwned::to_owned).to_vec();
+    let line = backup_line(&dsn, &into, &state, &["--streams", "1"]);
+    let words = line.iter().map(ToString::to_string).collect();
     let mut process = Process::start("backup", place.directory.path(), words);
     let data = place.path("backups");
     let begun = std::time::Instant::now();
@@ -208,16 +181,8 @@ fn a_full_disk_is_waited_for_and_a_second_command_is_told_by_whom() {
     let place = TestDirectory::new();
     let (dsn, state) = (server.dsn(&bank), place.path("state"));
     let into = format!("file://{}/backups", disk.path().display());
-    let line = [
-        "backup",
-        "--source",
-        &dsn,
-        "INTO",
-        &into,
-        "--state-dir",
-        &state,
-    ];
-    let words = line.map(ToOwned::to_owned).to_vec();
+    let line = backup_line(&dsn, &into, &state, &[]);
+    let words = line.iter().map(ToString::to_string).collect();
     let mut process = Process::start("backup", place.directory.path(), words);
     let begun = std::time::Instant::now();
     while !process.log().contains("waiting: store file://") {
@@ -265,15 +230,7 @@ fn old_fulls_of_each_server_expire_and_the_newest_of_each_stays() {
     let backup = |server: &Server, more: &[&str]| {
         let dsn = server.dsn("postgres");
         let state = place.path("state");
-        let line = [
-            "backup",
-            "--source",
-            &dsn,
-            "INTO",
-            &into,
-            "--state-dir",
-            &state,
-        ];
+        let line = backup_line(&dsn, &into, &state, &[]);
         ok(&run(&[&line[..], more].concat()));
     };
     backup(&servers[0], &[]);
@@ -438,9 +395,7 @@ fn authorities_of_the_system_and_the_manuals_certificates_are_enough() {
 
 #[test]
 fn a_pooler_of_sessions_is_a_way_to_the_server() {
-    let server = Server::start(Options::default());
-    let bank = server.create_database("bank");
-    make_bank(&server, &bank, 1);
+    let (server, bank) = server_with_bank(1);
     let pooler = SessionPooler::start(&server);
     let (place, dsn) = (TestDirectory::new(), pooler.dsn(&bank));
     let (into, state) = (place.collection(), place.path("state"));

@@ -5,7 +5,7 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server, Version};
 use holdfast_tests::{
     Cluster, Pgbench, Shape, Truth, adds_up, content, eventually, left_behind, make_bank, record,
-    register_servers, run,
+    register_servers, run, server_with_bank,
 };
 use std::time::Duration;
 
@@ -71,9 +71,7 @@ async fn live(server: &Server, database: &str) -> Vec<Truth> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bank_through_kills_to_five_instants() {
-    let server = Server::start(Options::default());
-    let bank = server.create_database("bank");
-    make_bank(&server, &bank, 10);
+    let (server, bank) = server_with_bank(10);
     let mut cluster = cluster(1).await;
     register_servers(&cluster, SOURCE, &[("m0", &server, 0)]).await;
 

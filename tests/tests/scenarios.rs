@@ -2,8 +2,8 @@
 //! of thousands of worlds is shown of this one.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_testing::{Options, Proxy, Server};
-use holdfast_tests::{Cluster, Pgbench, Shape, adds_up, eventually, make_bank};
+use holdfast_postgres_testing::{Proxy, Server};
+use holdfast_tests::{Cluster, Pgbench, Shape, adds_up, eventually, server_with_bank};
 use std::time::Duration;
 
 const SOURCE: &str = "shop";
@@ -25,9 +25,7 @@ struct World {
 
 impl World {
     async fn start() -> Self {
-        let server = Server::start(Options::default());
-        let bank = server.create_database("bank");
-        make_bank(&server, &bank, 2);
+        let (server, bank) = server_with_bank(2);
         let shape = Shape {
             coordinators: 3,
             zones: 1,

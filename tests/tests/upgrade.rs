@@ -3,9 +3,9 @@
 
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
 use holdfast_env::Env;
-use holdfast_postgres_testing::{Options, Server};
+use holdfast_postgres_testing::Server;
 use holdfast_tests::{
-    Cluster, Pgbench, Shape, Truth, content, eventually, holdfast_binary, make_bank, record,
+    Cluster, Pgbench, Shape, Truth, content, eventually, holdfast_binary, record, server_with_bank,
 };
 use holdfast_types::ErrorCode;
 use std::path::{Path, PathBuf};
@@ -45,9 +45,7 @@ impl World {
         let client = cluster.client();
         client.drop_source("bank").await.expect("nobody needs it");
         cluster.small_parts(256 << 10, 1 << 20).await;
-        let server = Server::start(Options::default());
-        let bank = server.create_database("bank");
-        make_bank(&server, &bank, 1);
+        let (server, bank) = server_with_bank(1);
         for (name, rate) in [("shop", None), ("archive", Some(archive_rate))] {
             let member = v1::Member {
                 name: "m0".to_owned(),

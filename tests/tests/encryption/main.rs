@@ -10,7 +10,7 @@ mod search;
 use holdfast_client::{ControlApi, v1};
 use holdfast_keys_testing::Bao;
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Accounts, Cluster, Output, Process, Shape, content, make_bank, run};
+use holdfast_tests::{Accounts, Cluster, Output, Process, Shape, content, run, server_with_bank};
 use search::{assert_nothing_is_seen, files};
 use std::time::{Duration, Instant};
 
@@ -260,9 +260,7 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
 /// A PostgreSQL server without a cluster: whoever goes on with what a killed command began need not know the passphrase.
 #[test]
 fn a_backup_of_one_server_goes_on_without_its_passphrase() {
-    let server = Server::start(Options::default());
-    let bank = server.create_database("bank");
-    make_bank(&server, &bank, 10);
+    let (server, bank) = server_with_bank(10);
     let place = tempfile::tempdir().expect("a directory");
     let path = |name: &str| place.path().join(name).display().to_string();
     let pass = path("pass");

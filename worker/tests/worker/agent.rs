@@ -6,7 +6,10 @@ use holdfast_proto::{HoldOrder, Lease, LeaseReportBody, fault_to_wire, v1};
 use holdfast_types::{ErrorCode, Fault, HoldId, JobSpec, SourceKind};
 use std::time::Duration;
 
-use crate::support::{CLUSTER, Leader, World, checkpoint, fill, full, grant, local, member, span};
+use crate::support::{
+    CLUSTER, Leader, World, checkpoint, connected, fill, full, grant, grant_full, local, member,
+    span,
+};
 
 const LEASE: Lease = Lease {
     task: holdfast_types::TaskId {
@@ -97,9 +100,7 @@ fn an_unanswered_report_is_sent_again_over_the_next_stream() {
         let world = World::start(1, &[&leader]).await;
         let relation = fill(&world.source, 1, "t", 200);
         let mut first = leader.welcomed().await;
-        first
-            .grant(&grant(JobSpec::Backup(full()), LEASE, span(&relation, b"")))
-            .await;
+        first.grant(&grant_full(LEASE, span(&relation, b""))).await;
         let report = first.report().await;
         let read = world.source.activity();
         drop(first);
@@ -124,9 +125,7 @@ fn a_lease_that_a_new_leader_does_not_know_is_dropped() {
         let world = World::start(1, &[&leader]).await;
         let relation = fill(&world.source, 1, "t", 200);
         let mut first = leader.welcomed().await;
-        first
-            .grant(&grant(JobSpec::Backup(full()), LEASE, span(&relation, b"")))
-            .await;
+        first.grant(&grant_full(LEASE, span(&relation, b""))).await;
         first.report().await;
         drop(first);
         let mut second = leader.greeted().await;
@@ -185,8 +184,7 @@ fn without_a_leader_it_stops_by_itself() {
             epoch: LEASE.epoch.next(),
             ..LEASE
         };
-        back.grant(&grant(JobSpec::Backup(full()), next, span(&relation, b"")))
-            .await;
+        back.grant(&grant_full(next, span(&relation, b""))).await;
         assert_eq!(back.report().await.lease, next);
     });
 }
@@ -235,10 +233,8 @@ fn a_hold_is_ended_on_request() {
 #[test]
 fn a_grant_that_cannot_be_read_is_refused() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 1);
-        let mut present = leader.welcomed().await;
         let mut wire =
             v1::TaskGrant::from(&grant(JobSpec::Backup(full()), LEASE, span(&relation, b"")));
         wire.spec = b"{\"Unheard\":{}}".to_vec().into();
@@ -257,12 +253,10 @@ fn a_grant_that_cannot_be_read_is_refused() {
 #[test]
 fn a_shutdown_gives_everything_back_and_says_goodbye() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 5000);
-        let mut present = leader.welcomed().await;
         present
-            .grant(&grant(JobSpec::Backup(full()), LEASE, span(&relation, b"")))
+            .grant(&grant_full(LEASE, span(&relation, b"")))
             .await;
         let report = present.report().await;
         let conversation = async {

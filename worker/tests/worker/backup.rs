@@ -9,7 +9,8 @@ use holdfast_types::{
 use std::time::Duration;
 
 use crate::support::{
-    Leader, PART, World, at, backup, checkpoint, fill, full, grant, key, local, row_key, span,
+    Leader, PART, World, at, backup, checkpoint, connected, fill, full, grant, grant_full, key,
+    local, row_key, span,
 };
 
 fn lease(task: u32) -> Lease {
@@ -19,18 +20,14 @@ fn lease(task: u32) -> Lease {
 #[test]
 fn a_plan_describes_every_relation_and_tiles_it() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let large = fill(&world.source, 1, "large", 20_000);
         let empty = fill(&world.source, 2, "empty", 0);
-        let mut present = leader.welcomed().await;
         let work = Work::Plan {
             member: 0,
             span_size: ByteCount(1000),
         };
-        present
-            .grant(&grant(JobSpec::Backup(full()), lease(0), work))
-            .await;
+        present.grant(&grant_full(lease(0), work)).await;
         let (mut relations, mut spans) = (Vec::<Relation>::new(), Vec::<PlannedSpan>::new());
         for (index, report) in present.accept_all(lease(0)).await.into_iter().enumerate() {
             let LeaseReportBody::Plan {
@@ -67,17 +64,11 @@ fn a_plan_describes_every_relation_and_tiles_it() {
 #[test]
 fn a_span_is_made_durable_part_by_part() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 500);
         world.source.put(relation.id, 7, at(500), 9);
-        let mut present = leader.welcomed().await;
         present
-            .grant(&grant(
-                JobSpec::Backup(full()),
-                lease(4),
-                span(&relation, b""),
-            ))
+            .grant(&grant_full(lease(4), span(&relation, b"")))
             .await;
         let reports = present.accept_all(lease(4)).await;
         assert!(reports.len() > 8, "{} parts", reports.len());
@@ -126,9 +117,7 @@ fn the_next_part_is_not_begun_before_the_last_one_counts() {
         let mut present = leader.welcomed().await;
         for (task, relation) in (0..).zip(&relations) {
             let work = span(relation, b"");
-            present
-                .grant(&grant(JobSpec::Backup(full()), lease(task), work))
-                .await;
+            present.grant(&grant_full(lease(task), work)).await;
         }
         let (one, other) = (present.report().await, present.report().await);
         assert_ne!(one.lease, other.lease);
@@ -155,17 +144,11 @@ fn the_next_part_is_not_begun_before_the_last_one_counts() {
 #[test]
 fn work_goes_on_at_the_committed_frontier() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 300);
-        let mut present = leader.welcomed().await;
         let frontier = successor(&row_key(123));
         present
-            .grant(&grant(
-                JobSpec::Backup(full()),
-                lease(1),
-                span(&relation, &frontier),
-            ))
+            .grant(&grant_full(lease(1), span(&relation, &frontier)))
             .await;
         let reports = present.accept_all(lease(1)).await;
         let read = world.source.reads();
@@ -244,16 +227,10 @@ fn an_incremental_reads_changes_and_new_relations_whole() {
 #[test]
 fn an_empty_span_is_finished_without_an_object() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 0);
-        let mut present = leader.welcomed().await;
         present
-            .grant(&grant(
-                JobSpec::Backup(full()),
-                lease(1),
-                span(&relation, b""),
-            ))
+            .grant(&grant_full(lease(1), span(&relation, b"")))
             .await;
         let reports = present.accept_all(lease(1)).await;
         let done = checkpoint(&reports[0].body);
@@ -272,11 +249,7 @@ fn after_released_nothing_moves() {
         world.source.permits.add_permits(7);
         let mut present = leader.welcomed().await;
         present
-            .grant(&grant(
-                JobSpec::Backup(full()),
-                lease(1),
-                span(&relation, b""),
-            ))
+            .grant(&grant_full(lease(1), span(&relation, b"")))
             .await;
         // In the middle of the second part.
         let report = present.report().await;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::layers::{back_up, chain, copy, restore};
 use crate::support::jobs::{Job, entries, work};
-use crate::support::{Leader, PART, World, at, backup, checkpoint, local};
+use crate::support::{PART, World, at, backup, checkpoint, connected, local};
 
 /// An incremental on the full of a chain, up to the chain's end.
 fn on_the_full(layers: &[(LayerPath, Digest)], number: u32) -> BackupSpec {
@@ -47,9 +47,7 @@ async fn held(world: &World, spec: &BackupSpec, layer: &Layer) -> BTreeMap<Relat
 #[test]
 fn a_compaction_is_the_incremental_that_might_have_been() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let layers = chain(&world, &mut present).await;
         let plain = on_the_full(&layers, 3);
         let expected = back_up(&world, &mut present, 90, &plain).await;
@@ -81,9 +79,7 @@ fn a_compaction_is_the_incremental_that_might_have_been() {
 #[test]
 fn a_compaction_goes_on_from_any_checkpoint() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let layers = chain(&world, &mut present).await;
         let spec = merge(&layers);
         let mut job = Job::new(95, spec.clone());

@@ -2,10 +2,10 @@
 
 use holdfast_proto::{Lease, LeaseReportBody};
 use holdfast_store_testing::faulty::{Injection, StoreFault};
-use holdfast_types::{ErrorCode, Fault, JobSpec, Party};
+use holdfast_types::{ErrorCode, Fault, Party};
 use std::time::Duration;
 
-use crate::support::{Leader, World, checkpoint, fill, full, grant, local, span};
+use crate::support::{Leader, World, checkpoint, connected, fill, grant_full, local, span};
 
 fn lease(task: u32) -> Lease {
     Lease::new(70, task, 2)
@@ -29,9 +29,7 @@ fn a_panic_in_a_stage_fails_its_own_task_only() {
         let mut present = leader.welcomed().await;
         for (task, relation) in (0..).zip([&bad, &good]) {
             let work = span(relation, b"");
-            present
-                .grant(&grant(JobSpec::Backup(full()), lease(task), work))
-                .await;
+            present.grant(&grant_full(lease(task), work)).await;
         }
         let (mut failed, mut finished) = (false, false);
         while !(failed && finished) {
@@ -48,9 +46,7 @@ fn a_panic_in_a_stage_fails_its_own_task_only() {
             }
         }
         let again = Lease::new(70, 2, 1);
-        present
-            .grant(&grant(JobSpec::Backup(full()), again, span(&good, b"")))
-            .await;
+        present.grant(&grant_full(again, span(&good, b""))).await;
         present.accept_all(again).await;
     });
 }
@@ -58,16 +54,10 @@ fn a_panic_in_a_stage_fails_its_own_task_only() {
 #[test]
 fn a_refused_report_drops_the_task() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 500);
-        let mut present = leader.welcomed().await;
         present
-            .grant(&grant(
-                JobSpec::Backup(full()),
-                lease(1),
-                span(&relation, b""),
-            ))
+            .grant(&grant_full(lease(1), span(&relation, b"")))
             .await;
         let report = present.report().await;
         present.refuse(&report).await;
@@ -81,7 +71,7 @@ fn a_refused_report_drops_the_task() {
         // The slot is free again.
         let again = Lease::new(70, 1, 3);
         present
-            .grant(&grant(JobSpec::Backup(full()), again, span(&relation, b"")))
+            .grant(&grant_full(again, span(&relation, b"")))
             .await;
         assert_eq!(present.report().await.lease, again);
     });
@@ -96,11 +86,7 @@ fn a_full_store_is_a_reason_that_passes() {
         world.stores.fill_up();
         let mut present = leader.welcomed().await;
         present
-            .grant(&grant(
-                JobSpec::Backup(full()),
-                lease(1),
-                span(&relation, b""),
-            ))
+            .grant(&grant_full(lease(1), span(&relation, b"")))
             .await;
         let report = present.report().await;
         present.accept(&report).await;
@@ -111,7 +97,7 @@ fn a_full_store_is_a_reason_that_passes() {
         world.stores.inject(Injection::NONE);
         let again = Lease::new(70, 1, 3);
         present
-            .grant(&grant(JobSpec::Backup(full()), again, span(&relation, b"")))
+            .grant(&grant_full(again, span(&relation, b"")))
             .await;
         present.accept_all(again).await;
     });
@@ -120,10 +106,8 @@ fn a_full_store_is_a_reason_that_passes() {
 #[test]
 fn who_is_away_is_told_apart() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 100);
-        let mut present = leader.welcomed().await;
         world.stores.inject(Injection {
             fault: Some(StoreFault::Reject),
             ..Injection::NONE
@@ -131,9 +115,7 @@ fn who_is_away_is_told_apart() {
         let mut found = Vec::new();
         for task in 1..=2 {
             let work = span(&relation, b"");
-            present
-                .grant(&grant(JobSpec::Backup(full()), lease(task), work))
-                .await;
+            present.grant(&grant_full(lease(task), work)).await;
             let report = present.report().await;
             present.accept(&report).await;
             let fault = failure(report.body);
@@ -160,11 +142,7 @@ fn an_upload_in_flight_is_waited_for_before_the_lease_is_given_back() {
         });
         let mut present = leader.welcomed().await;
         present
-            .grant(&grant(
-                JobSpec::Backup(full()),
-                lease(1),
-                span(&relation, b""),
-            ))
+            .grant(&grant_full(lease(1), span(&relation, b"")))
             .await;
         present.silence(Duration::from_millis(300)).await;
         present.stop(lease(1)).await;
@@ -185,15 +163,11 @@ fn an_upload_in_flight_is_waited_for_before_the_lease_is_given_back() {
 #[test]
 fn tasks_beyond_the_slots_wait() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 100);
-        let mut present = leader.welcomed().await;
         for task in 0..2 {
             let work = span(&relation, b"");
-            present
-                .grant(&grant(JobSpec::Backup(full()), lease(task), work))
-                .await;
+            present.grant(&grant_full(lease(task), work)).await;
         }
         let report = present.report().await;
         assert_eq!(report.lease, lease(0));

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::support::jobs::{Job, entries, findings, work};
 use crate::support::{
-    Conversation, Leader, PART, World, at, backup, checkpoint, fill, full, grant, local, member,
+    Conversation, PART, World, at, backup, checkpoint, connected, fill, full, grant, local, member,
     row_key, span,
 };
 
@@ -116,9 +116,7 @@ pub(crate) fn copy(table: &str) -> TableName {
 #[test]
 fn a_restore_gives_the_rows_of_its_instant() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let layers = chain(&world, &mut present).await;
         let cases = [(100, 1), (200, 2), (252, 3), (300, 3)];
         for (index, (instant, depth)) in cases.into_iter().enumerate() {
@@ -172,9 +170,7 @@ fn a_restore_gives_the_rows_of_its_instant() {
 #[test]
 fn a_restore_goes_on_inside_its_span() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let layers = chain(&world, &mut present).await;
         let spec = JobSpec::Restore(restore(&layers, at(300)));
         let mut job = Job::new(300, spec.clone());
@@ -225,9 +221,7 @@ fn a_restore_goes_on_inside_its_span() {
 #[test]
 fn a_damaged_object_is_named_and_never_served() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let layers = chain(&world, &mut present).await;
         let objects = world.collection.objects().await;
         let victim = objects
@@ -286,9 +280,7 @@ async fn verified(job: &mut Job, leader: &mut Conversation, spans: &[PlannedSpan
 #[test]
 fn a_verification_goes_on_past_damage_and_counts_all_of_it() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         fill(&world.source, 1, "t", 1_000);
         let layer = back_up(&world, &mut present, 80, &full()).await;
         let layers = vec![(full().path, layer.digest)];
@@ -324,9 +316,7 @@ fn a_verification_goes_on_past_damage_and_counts_all_of_it() {
 #[test]
 fn files_that_are_only_looked_for_are_not_read() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let layers = chain(&world, &mut present).await;
         let verify = JobSpec::CheckFiles(verification(&layers));
         let objects = world.collection.objects().await;
@@ -353,9 +343,7 @@ fn files_that_are_only_looked_for_are_not_read() {
 #[test]
 fn a_verification_reads_every_object_once() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let layers = chain(&world, &mut present).await;
         let spec = JobSpec::Verify(verification(&layers));
         let mut job = Job::new(500, spec.clone());
@@ -383,9 +371,7 @@ fn a_verification_reads_every_object_once() {
 #[test]
 fn a_replaced_manifest_is_noticed() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let mut layers = chain(&world, &mut present).await;
         layers[1].1 = Digest([1; 32]);
         let spec = JobSpec::Restore(restore(&layers, at(300)));

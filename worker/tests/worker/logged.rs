@@ -11,15 +11,13 @@ use crate::support::jobs::{
     Job, back_up, commit, entries, failure, fill_log, findings, restore, restored, settled, spec,
     work,
 };
-use crate::support::{DATABASE, Leader, Misuse, TABLE, World, at, checkpoint, grant, local, table};
+use crate::support::{DATABASE, Misuse, TABLE, at, checkpoint, connected, grant, local, table};
 
 #[test]
 fn a_full_is_read_page_by_page_and_settled_last() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let full = spec(None, false);
         let mut job = Job::new(70, full.clone());
         let (relations, spans) = job.plan(&mut present).await;
@@ -90,10 +88,8 @@ fn a_full_is_read_page_by_page_and_settled_last() {
 #[test]
 fn incrementals_go_on_from_what_the_parent_says_and_history_has_every_instant() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let change = |index: usize| {
             let salt = 100 * (index as u32 + 1);
             world.log.write(1 + index as u32, Some(salt));
@@ -147,10 +143,8 @@ fn incrementals_go_on_from_what_the_parent_says_and_history_has_every_instant() 
 #[test]
 fn a_span_goes_on_where_its_last_checkpoint_was() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let full = spec(None, false);
         let mut job = Job::new(70, full.clone());
         let (relations, spans) = job.plan(&mut present).await;
@@ -223,10 +217,8 @@ fn a_span_goes_on_where_its_last_checkpoint_was() {
 #[test]
 fn a_settling_that_was_stopped_is_done_again_whole() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let full = spec(None, false);
         let mut job = Job::new(70, full.clone());
         let (relations, spans) = job.plan(&mut present).await;
@@ -287,10 +279,8 @@ fn a_settling_that_was_stopped_is_done_again_whole() {
 #[test]
 fn a_write_in_flight_is_waited_for_and_then_nothing_moves() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let full = spec(None, false);
         let mut job = Job::new(70, full.clone());
         let (relations, spans) = job.plan(&mut present).await;
@@ -323,10 +313,8 @@ fn a_write_in_flight_is_waited_for_and_then_nothing_moves() {
 #[test]
 fn a_restore_goes_on_inside_its_span() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let change = |index: usize| world.log.write(index as u32, None);
         let layer = back_up(&world, &mut present, 70, &spec(None, false), None, change).await;
         let spec = restore(&[&layer], layer.end);
@@ -373,10 +361,8 @@ fn a_restore_goes_on_inside_its_span() {
 #[test]
 fn damage_is_found_named_and_never_served() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let change = |index: usize| world.log.write(index as u32, None);
         let layer = back_up(&world, &mut present, 70, &spec(None, false), None, change).await;
         let verify = || VerifySpec {
@@ -441,10 +427,8 @@ fn damage_is_found_named_and_never_served() {
 #[test]
 fn a_source_that_breaks_its_contract_is_told_so_and_nothing_counts() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let mut job = Job::new(70, spec(None, false));
         let (relations, spans) = job.plan(&mut present).await;
         world.stores.slow_down(Duration::from_millis(1));
@@ -494,10 +478,8 @@ fn a_source_that_breaks_its_contract_is_told_so_and_nothing_counts() {
 #[test]
 fn a_full_store_fails_the_span_and_names_the_object() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         let mut job = Job::new(70, spec(None, false));
         let (relations, spans) = job.plan(&mut present).await;
         world.stores.fill_up();
@@ -516,9 +498,7 @@ fn a_full_store_fails_the_span_and_names_the_object() {
 #[test]
 fn a_member_of_several_may_have_nothing_of_what_is_named() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         let mut full = spec(None, false);
         let mut other = full.members[0].clone();
         other.member.name = "m2".parse().expect("a name");

@@ -7,15 +7,13 @@ use holdfast_source::MemberCheck;
 use holdfast_types::{ErrorCode, HoldId, Lsn, Position, SourceKind};
 
 use crate::support::jobs::{Job, fill_log, spec};
-use crate::support::{Leader, Misuse, World, at, local, member};
+use crate::support::{Misuse, at, connected, local, member};
 
 #[test]
 fn holds_move_and_end_on_request() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         Job::new(70, spec(None, false)).plan(&mut present).await;
         let order = |advance_to| HoldOrder {
             hold: HoldId(5),
@@ -53,10 +51,8 @@ fn holds_move_and_end_on_request() {
 #[test]
 fn members_are_looked_at_on_request() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         Job::new(70, spec(None, false)).plan(&mut present).await;
         world.log.write(1, Some(1));
         let mut asked = 0;
@@ -96,10 +92,8 @@ fn members_are_looked_at_on_request() {
 #[test]
 fn holds_are_looked_after_on_request() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
+        let (_leader, world, mut present) = connected().await;
         fill_log(&world);
-        let mut present = leader.welcomed().await;
         Job::new(70, spec(None, false)).plan(&mut present).await;
         world.log.write(1, Some(1));
         let cases = [
@@ -129,9 +123,7 @@ fn holds_are_looked_after_on_request() {
 #[test]
 fn so_many_members_are_looked_at_at_once() {
     local(async {
-        let leader = Leader::start().await;
-        let world = World::start(1, &[&leader]).await;
-        let mut present = leader.welcomed().await;
+        let (_leader, world, mut present) = connected().await;
         world.log.permits.forget_permits(usize::MAX);
         for question in 0..17 {
             let order = CheckOrder {

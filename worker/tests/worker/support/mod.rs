@@ -63,6 +63,14 @@ pub(crate) fn row_key(number: u32) -> Bytes {
     number.to_be_bytes().to_vec().into()
 }
 
+/// Starts a leader and a worker with one slot, and waits until the leader has welcomed the worker.
+pub(crate) async fn connected() -> (Leader, World, Conversation) {
+    let leader = Leader::start().await;
+    let world = World::start(1, &[&leader]).await;
+    let conversation = leader.welcomed().await;
+    (leader, world, conversation)
+}
+
 /// One worker and what it lives on.
 pub(crate) struct World {
     pub(crate) source: Arc<FakeSource>,
@@ -177,6 +185,11 @@ pub(crate) fn grant(spec: JobSpec, lease: Lease, work: Work) -> Grant {
         cluster: CLUSTER,
         work,
     }
+}
+
+/// A grant of work for the backup that [`full`] describes.
+pub(crate) fn grant_full(lease: Lease, work: Work) -> Grant {
+    grant(JobSpec::Backup(full()), lease, work)
 }
 
 /// A span of a whole relation, from a frontier on.
