@@ -18,7 +18,7 @@ const READ_SIZE: u64 = 1 << 20;
 const READ_AHEAD: usize = 2;
 
 /// An open span file in a collection. Every block is checked against the index, the index against its digest, and its totals against
-/// the manifest. (The digest of the whole object is compared by [`CollectionStore::read_span`] and by verification.)
+/// the manifest. (The digest of the whole object is compared by [`CollectionStore::get_verified`] and by verification.)
 #[derive(Debug, Clone)]
 pub struct SpanObject {
     store: CollectionStore,

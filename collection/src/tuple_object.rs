@@ -58,12 +58,6 @@ impl CollectionStore {
 }
 
 impl TupleObject {
-    /// The index.
-    #[must_use]
-    pub fn index(&self) -> &TupleIndex {
-        &self.index
-    }
-
     /// The rows, a block at a time, which is all that is in memory: as stored, as columns and as rows. The stream ends after its first
     /// error.
     #[must_use]

@@ -5,7 +5,7 @@ mod codec;
 use holdfast_types::{
     ByteCount, ClusterId, DatabaseName, Digest, Hlc, JobId, LayerPath, Locality, MemberName,
     MissingObjects, ParentLayer, Relation, RelationId, RowCount, SourceKind, SourceName, TableName,
-    Target, Tier, Timestamp, Window,
+    Target, Tier, Window,
 };
 use std::collections::BTreeSet;
 
@@ -119,12 +119,6 @@ impl Manifest {
     #[must_use]
     pub fn start(&self) -> Option<Hlc> {
         self.parent.as_ref().map(|parent| parent.end)
-    }
-
-    /// The layer's AS OF time. There is no other creation time: two leaders that commit one layer write the same bytes.
-    #[must_use]
-    pub fn created_at(&self) -> Timestamp {
-        self.end.wall
     }
 
     /// Whether the layer heads a chain.

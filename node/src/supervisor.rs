@@ -78,7 +78,8 @@ impl<A: Actor<Context = Context<A>>> Supervised<A> {
     ///
     /// # Errors
     /// [`Busy`] if the actor stopped before it answered.
-    pub async fn send<M>(&self, message: M) -> Result<M::Result, Busy>
+    #[cfg(test)]
+    async fn send<M>(&self, message: M) -> Result<M::Result, Busy>
     where
         A: Handler<M>,
         M: Message + Send + 'static,

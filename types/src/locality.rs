@@ -47,12 +47,6 @@ pub struct LocalityError {
 }
 
 impl Locality {
-    /// The tiers, widest first.
-    #[must_use]
-    pub fn tiers(&self) -> &[Tier] {
-        &self.0
-    }
-
     /// Whether no tier is given.
     #[must_use]
     pub fn is_empty(&self) -> bool {

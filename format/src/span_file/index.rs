@@ -153,12 +153,6 @@ impl SpanIndex {
         &self.blocks
     }
 
-    /// What all positions in the file are.
-    #[must_use]
-    pub fn position_kind(&self) -> PositionKind {
-        self.kind
-    }
-
     /// Row versions in the file.
     #[must_use]
     pub fn rows(&self) -> RowCount {

@@ -175,12 +175,6 @@ impl SpanFileWriter {
         RowCount(self.rows)
     }
 
-    /// Bytes of keys and values pushed.
-    #[must_use]
-    pub fn logical(&self) -> ByteCount {
-        ByteCount(self.logical)
-    }
-
     /// Bytes of the file that are finished, taken or not.
     #[must_use]
     pub fn stored(&self) -> ByteCount {

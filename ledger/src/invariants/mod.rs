@@ -1,6 +1,6 @@
 //! What always holds, each with an id and one definition: used by the property tests, the simulator and production alike.
 //!
-//! [`check`] judges a state by itself, [`check_job`] one job of it; [`Witness`] judges the step from one state to the next.
+//! [`check`] judges a state by itself; [`Witness`] judges the step from one state to the next.
 //! `docs/INVARIANTS.md` lists them for people.
 
 mod checkpoints;
@@ -13,8 +13,6 @@ mod schedules;
 mod steps;
 
 use std::fmt;
-
-use holdfast_types::JobId;
 
 use crate::ledger::Ledger;
 
@@ -61,16 +59,6 @@ pub fn check(ledger: &Ledger) -> Vec<Violation> {
     layers::check_chains(ledger, &mut findings);
     jobs::check_requests(ledger, &mut findings);
     schedules::check(ledger, &mut findings);
-    findings.0
-}
-
-/// Checks one job.
-#[must_use]
-pub fn check_job(ledger: &Ledger, id: JobId) -> Vec<Violation> {
-    let mut findings = Violations::default();
-    if let Some(job) = ledger.job(id) {
-        check_one(ledger, job, &mut findings);
-    }
     findings.0
 }
 

@@ -55,33 +55,6 @@ pub enum InvariantId {
 }
 
 impl InvariantId {
-    /// Every invariant.
-    pub const ALL: [Self; 23] = [
-        Self::J1,
-        Self::J2,
-        Self::J3,
-        Self::J4,
-        Self::J5,
-        Self::J6,
-        Self::J7,
-        Self::J8,
-        Self::J9,
-        Self::J10,
-        Self::J11,
-        Self::J12,
-        Self::J13,
-        Self::C4,
-        Self::B1,
-        Self::B2,
-        Self::H1,
-        Self::H2,
-        Self::H3,
-        Self::S1,
-        Self::S2,
-        Self::S3,
-        Self::K1,
-    ];
-
     /// Its name, as in `docs/INVARIANTS.md`.
     #[must_use]
     pub fn as_str(self) -> &'static str {

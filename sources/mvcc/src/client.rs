@@ -1,14 +1,12 @@
 //! A client for applications.
 
 use bytes::Bytes;
-use futures::StreamExt;
 use holdfast_env::Net;
 use holdfast_proto::{CallKind, v1};
-use holdfast_source::{Change, ReadRequest, Row, RowStream, Source};
-use holdfast_types::{Fault, Hlc, KeyRange, Millis, Position, Relation, TableName, Target, Window};
+use holdfast_source::{ReadRequest, Row, RowStream, Source};
+use holdfast_types::{Fault, Hlc, KeyRange, Position, Relation, TableName, Target, Window};
 use std::sync::Arc;
 
-use crate::gc::GcStep;
 use crate::mutation::{Mutation, check_transaction};
 use crate::read::hlc;
 use crate::remote::RemoteMember;
@@ -102,42 +100,6 @@ impl MvccClient {
             )
             .await?;
         wire::relation_from_wire(relation)
-    }
-
-    /// Drops a table.
-    ///
-    /// # Errors
-    /// There is no such table.
-    pub async fn drop_table(&self, name: &TableName) -> Result<Hlc, Fault> {
-        let request = v1::MvccDropTableRequest {
-            name: Some(wire::table_to_wire(name)),
-        };
-        let link = self.member.link();
-        link.call_as(
-            CallKind::Mutation,
-            request,
-            |mut member, request| async move { member.drop_table(request).await },
-        )
-        .await
-        .map(wire::position_from_wire)
-    }
-
-    /// Drops a database with its tables.
-    ///
-    /// # Errors
-    /// There is no such database, or a restore is filling it.
-    pub async fn drop_database(&self, name: &str) -> Result<Hlc, Fault> {
-        let request = v1::MvccDropDatabaseRequest {
-            name: name.to_owned(),
-        };
-        let link = self.member.link();
-        link.call_as(
-            CallKind::Mutation,
-            request,
-            |mut member, request| async move { member.drop_database(request).await },
-        )
-        .await
-        .map(wire::position_from_wire)
     }
 
     /// Commits a transaction: all mutations at one position, or none.
@@ -242,70 +204,6 @@ impl MvccClient {
             window,
         };
         self.member.read(request).await
-    }
-
-    /// All rows of a table as of a position or now: for small tables and tests.
-    ///
-    /// # Errors
-    /// There is no such table, or history is gone.
-    pub async fn rows(
-        &self,
-        table: &TableName,
-        at: Option<Hlc>,
-    ) -> Result<Vec<(Bytes, Bytes)>, Fault> {
-        let mut stream = self.scan(table, KeyRange::all(), at).await?;
-        let mut rows = Vec::new();
-        while let Some(batch) = stream.next().await {
-            for row in batch? {
-                if let Change::Put(value) = row.change {
-                    rows.push((row.key, value));
-                }
-            }
-        }
-        Ok(rows)
-    }
-
-    /// Discards all history that is older than the time to live (the setting, or another one) and not held.
-    ///
-    /// # Errors
-    /// The store cannot be written.
-    pub async fn collect_garbage(&self, ttl: Option<Millis>) -> Result<GcStep, Fault> {
-        let mut removed = 0;
-        loop {
-            let request = v1::MvccGcRequest {
-                ttl_ms: ttl.map(|ttl| ttl.0),
-            };
-            let step = self
-                .member
-                .link()
-                .call(request, |mut member, request| async move {
-                    member.collect_garbage(request).await
-                })
-                .await?;
-            removed += step.removed;
-            if !step.more {
-                return Ok(GcStep {
-                    threshold: wire::required(step.threshold, "a threshold")?,
-                    removed,
-                    more: false,
-                });
-            }
-        }
-    }
-
-    /// Sets how long history is kept.
-    ///
-    /// # Errors
-    /// The store cannot be written.
-    pub async fn set_time_to_live(&self, ttl: Millis) -> Result<(), Fault> {
-        let request = v1::MvccTtlRequest { ttl_ms: ttl.0 };
-        self.member
-            .link()
-            .call(request, |mut member, request| async move {
-                member.set_time_to_live(request).await
-            })
-            .await
-            .map(|_| ())
     }
 
     /// What the member holds and has served.

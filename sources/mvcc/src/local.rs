@@ -30,12 +30,6 @@ impl LocalMember {
     pub fn new(store: MvccStore) -> Self {
         Self(store)
     }
-
-    /// The store.
-    #[must_use]
-    pub fn store(&self) -> &MvccStore {
-        &self.0
-    }
 }
 
 /// A sum of rows as sources report it.

@@ -134,12 +134,6 @@ impl MvccStore {
         })
     }
 
-    /// The environment that the store lives in.
-    #[must_use]
-    pub fn env(&self) -> &Env {
-        &self.inner.env
-    }
-
     /// The present position. Everything committed later lies after it and after `at_least`.
     ///
     /// # Errors

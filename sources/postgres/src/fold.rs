@@ -26,7 +26,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::changes::{ChangePosition, ChangeStream, Event, Transaction};
+use crate::changes::{ChangePosition, ChangeStream, Event};
 use crate::layout::Oid;
 use truncations::Truncations;
 
@@ -45,17 +45,6 @@ pub enum KeepVersions {
     All,
 }
 
-/// What a fold has taken in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct FoldProgress {
-    /// Whole transactions; those of a window that was read twice count twice.
-    pub transactions: u64,
-    /// Changes of rows.
-    pub changes: u64,
-    /// The last whole transaction.
-    pub last: Option<Transaction>,
-}
-
 /// Folds changes by key. Its files are removed with it.
 #[derive(Debug)]
 pub struct Fold {
@@ -63,7 +52,6 @@ pub struct Fold {
     sorter: Sorter,
     truncations: Truncations,
     reshaped: BTreeMap<Oid, ChangePosition>,
-    progress: FoldProgress,
 }
 
 impl Fold {
@@ -76,7 +64,6 @@ impl Fold {
             sorter: Sorter::new(keep, disk, directory, memory),
             truncations: Truncations::new(keep),
             reshaped: BTreeMap::new(),
-            progress: FoldProgress::default(),
         }
     }
 
@@ -86,11 +73,7 @@ impl Fold {
     /// A full or failing disk; [`holdfast_types::ErrorCode::Unsupported`] for more than [`MAX_TRUNCATIONS`].
     pub fn push(&mut self, event: Event) -> Result<(), Fault> {
         match event {
-            Event::Begin(_) => {}
-            Event::Commit(transaction) => {
-                self.progress.transactions += 1;
-                self.progress.last = Some(transaction);
-            }
+            Event::Begin(_) | Event::Commit(_) => {}
             Event::Reshaped { relation, position } => {
                 let first = self.reshaped.entry(relation).or_insert(position);
                 *first = position.min(*first);
@@ -104,7 +87,6 @@ impl Fold {
                 }
             }
             Event::Row(change) => {
-                self.progress.changes += 1;
                 self.truncations.note_change(&change);
                 let version = |key| Version {
                     relation: change.relation,
@@ -169,12 +151,6 @@ impl Fold {
         self.sorter.push(entry.version, entry.op)
     }
 
-    /// What was taken in so far.
-    #[must_use]
-    pub fn progress(&self) -> FoldProgress {
-        self.progress
-    }
-
     /// Ends a fold of last versions. Blocking.
     ///
     /// # Errors
@@ -216,7 +192,6 @@ impl Fold {
             sorter,
             truncations: Truncations::from_last(truncated),
             reshaped,
-            progress: FoldProgress::default(),
         })
     }
 }

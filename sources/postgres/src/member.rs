@@ -176,8 +176,8 @@ impl PostgresMember {
     }
 
     /// Whether another client is a copy of this one.
-    #[must_use]
-    pub fn is_same(&self, other: &Self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.restorer, &other.restorer)
     }
 

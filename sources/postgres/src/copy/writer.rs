@@ -6,7 +6,7 @@ use holdfast_types::{ErrorCode, Fault};
 use super::{SIGNATURE, TRAILER};
 use crate::tuple::Tuple;
 
-/// Puts a binary copy together, piece by piece: take what is ready by [`Self::take`] whenever [`Self::len`] says it is enough.
+/// Puts a binary copy together, piece by piece: take what is ready by [`Self::take`].
 #[derive(Debug)]
 pub struct CopyWriter {
     buffer: BytesMut,
@@ -42,18 +42,6 @@ impl CopyWriter {
         }
         self.buffer.put_slice(row.bytes());
         Ok(())
-    }
-
-    /// Bytes that are ready.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.buffer.len()
-    }
-
-    /// Whether nothing is ready.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.buffer.is_empty()
     }
 
     /// Takes what is ready.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::*;
-use crate::changes::{RowChange, Truncation};
+use crate::changes::{RowChange, Transaction, Truncation};
 use crate::key::Key;
 use crate::layout::Lsn;
 use crate::tuple::{Field, Tuple};
