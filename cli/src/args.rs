@@ -9,6 +9,7 @@ mod jobs;
 mod keys;
 mod member;
 mod node;
+mod options;
 mod schedule;
 mod store;
 mod times;
@@ -23,8 +24,7 @@ pub(crate) use config::ConfigCommand;
 pub(crate) use connection::{ConnectionArgs, ConnectionCommand};
 pub(crate) use help::command;
 pub(crate) use jobs::{
-    AppendTo, BackupArgs, DEFAULT_STREAMS, JobCommand, JobOptionArgs, OneShotArgs, RestoreArgs,
-    TargetArgs,
+    AppendTo, BackupArgs, DEFAULT_STREAMS, JobCommand, OneShotArgs, RestoreArgs, TargetArgs,
 };
 pub(crate) use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
 pub(crate) use member::{MemberAddress, ONLY_MEMBER, RawAddress};

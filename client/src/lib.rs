@@ -7,7 +7,6 @@
 mod api;
 mod grpc;
 mod health;
-mod interval;
 mod retry;
 mod schedule_names;
 mod times;
@@ -19,7 +18,6 @@ pub use api::{ControlApi, JobStream};
 pub use grpc::GrpcClient;
 pub use health::{Health, Level, Problem, protected_until};
 pub use holdfast_proto::v1;
-pub use interval::{give_up_after, parse_interval};
 pub use retry::{ClientOptions, MAX_ADDRESSES};
 pub use schedule_names::{find_schedules, schedule_to_run};
 pub use times::ago;

@@ -1,8 +1,7 @@
 //! Times that people type, as requests have them.
 
-use holdfast_types::{Age, AsOf, ErrorCode, Fault, Hlc, Millis, Timestamp};
+use holdfast_types::{Age, AsOf, ErrorCode, Fault, Hlc, Millis, Timestamp, parse_interval};
 
-use crate::interval::parse_interval;
 use crate::zone::{Zone, moved, tidy};
 
 /// Digits of a number of microseconds since 1970, for some centuries.

@@ -1,11 +1,9 @@
 //! Time zones, and times as people write them.
 
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_types::{ErrorCode, Fault, Timestamp, parse_interval};
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, TimeZone};
-
-use crate::interval::parse_interval;
 
 /// Names of UTC that every machine knows, with or without a list of time zones.
 const UTC_NAMES: [&str; 6] = ["utc", "etc/utc", "gmt", "zulu", "z", "0"];

@@ -332,8 +332,10 @@ async fn tables_holds_and_bad_input() {
     let closed = v1::SubmitBackupRequest {
         target: databases(&["app", "closed"]),
         options: Some(v1::JobOptions {
-            strict: true,
-            ..v1::JobOptions::default()
+            given: vec![v1::JobOption {
+                name: "strict".to_owned(),
+                values: vec!["true".to_owned()],
+            }],
         }),
         ..backup(&cluster, false, false)
     };

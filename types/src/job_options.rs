@@ -11,9 +11,10 @@ use crate::units::Millis;
 
 /// Options of a backup, a restore or a schedule, beside those that their specifications have fields for.
 ///
-/// To add one: a field here, a variant at the end of [`JobOption`], and a line in each of the two conversions.
+/// To add one, add a field here, a variant at the end of `StoredOption`, a line in each of the two
+/// conversions, and a row to [`JobOption::ALL`](crate::JobOption::ALL).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(from = "Vec<JobOption>", into = "Vec<JobOption>")]
+#[serde(from = "Vec<StoredOption>", into = "Vec<StoredOption>")]
 pub struct JobOptions {
     /// Whether the first problem fails the job. Otherwise it goes on without what has the problem.
     pub strict: bool,
@@ -53,7 +54,7 @@ pub enum Globals {
 
 /// One option, as it is stored. Variants are added at the end only: their order is part of the encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-enum JobOption {
+pub(crate) enum StoredOption {
     Strict,
     ExcludeDatabases(Vec<String>),
     ExcludeSchemas(Vec<String>),
@@ -64,43 +65,43 @@ enum JobOption {
     NameEnding(String),
 }
 
-impl From<JobOptions> for Vec<JobOption> {
+impl From<JobOptions> for Vec<StoredOption> {
     fn from(options: JobOptions) -> Self {
-        let patterns = |list: Vec<String>, option: fn(Vec<String>) -> JobOption| {
+        let patterns = |list: Vec<String>, option: fn(Vec<String>) -> StoredOption| {
             (!list.is_empty()).then(|| option(list))
         };
         let exclude = options.exclude;
         let globals = match options.globals {
             Globals::AsTarget => None,
-            Globals::Only => Some(JobOption::GlobalsOnly),
-            Globals::Without => Some(JobOption::NoGlobals),
+            Globals::Only => Some(StoredOption::GlobalsOnly),
+            Globals::Without => Some(StoredOption::NoGlobals),
         };
         let all = [
-            options.strict.then_some(JobOption::Strict),
-            patterns(exclude.databases, JobOption::ExcludeDatabases),
-            patterns(exclude.schemas, JobOption::ExcludeSchemas),
-            patterns(exclude.tables, JobOption::ExcludeTables),
+            options.strict.then_some(StoredOption::Strict),
+            patterns(exclude.databases, StoredOption::ExcludeDatabases),
+            patterns(exclude.schemas, StoredOption::ExcludeSchemas),
+            patterns(exclude.tables, StoredOption::ExcludeTables),
             globals,
-            options.give_up_after.map(JobOption::GiveUpAfter),
-            options.name_ending.map(JobOption::NameEnding),
+            options.give_up_after.map(StoredOption::GiveUpAfter),
+            options.name_ending.map(StoredOption::NameEnding),
         ];
         all.into_iter().flatten().collect()
     }
 }
 
-impl From<Vec<JobOption>> for JobOptions {
-    fn from(list: Vec<JobOption>) -> Self {
+impl From<Vec<StoredOption>> for JobOptions {
+    fn from(list: Vec<StoredOption>) -> Self {
         let mut options = Self::default();
         for option in list {
             match option {
-                JobOption::Strict => options.strict = true,
-                JobOption::ExcludeDatabases(list) => options.exclude.databases = list,
-                JobOption::ExcludeSchemas(list) => options.exclude.schemas = list,
-                JobOption::ExcludeTables(list) => options.exclude.tables = list,
-                JobOption::GlobalsOnly => options.globals = Globals::Only,
-                JobOption::NoGlobals => options.globals = Globals::Without,
-                JobOption::GiveUpAfter(limit) => options.give_up_after = Some(limit),
-                JobOption::NameEnding(ending) => options.name_ending = Some(ending),
+                StoredOption::Strict => options.strict = true,
+                StoredOption::ExcludeDatabases(list) => options.exclude.databases = list,
+                StoredOption::ExcludeSchemas(list) => options.exclude.schemas = list,
+                StoredOption::ExcludeTables(list) => options.exclude.tables = list,
+                StoredOption::GlobalsOnly => options.globals = Globals::Only,
+                StoredOption::NoGlobals => options.globals = Globals::Without,
+                StoredOption::GiveUpAfter(limit) => options.give_up_after = Some(limit),
+                StoredOption::NameEnding(ending) => options.name_ending = Some(ending),
             }
         }
         options
@@ -112,31 +113,6 @@ impl JobOptions {
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// The options that are not the usual ones, as SQL writes them.
-    #[must_use]
-    pub fn given(&self) -> Vec<String> {
-        let patterns = |name: &str, list: &[String]| {
-            let quoted = list
-                .iter()
-                .map(|it| format!("'{}'", it.replace('\'', "''")));
-            let quoted: Vec<String> = quoted.collect();
-            (!list.is_empty()).then(|| format!("{name} = ({})", quoted.join(", ")))
-        };
-        let all = [
-            self.strict.then(|| "strict".to_owned()),
-            patterns("exclude_databases", &self.exclude.databases),
-            patterns("exclude_schemas", &self.exclude.schemas),
-            patterns("exclude_tables", &self.exclude.tables),
-            (self.globals == Globals::Only).then(|| "globals_only".to_owned()),
-            (self.globals == Globals::Without).then(|| "globals = false".to_owned()),
-            (self.give_up_after).map(|limit| format!("give_up_after = '{}'", limit.in_words())),
-            self.name_ending
-                .is_some()
-                .then(|| "new_name_if_exists".to_owned()),
-        ];
-        all.into_iter().flatten().collect()
     }
 }
 

@@ -14,6 +14,7 @@ mod end_point;
 mod error;
 mod findings;
 mod ids;
+mod interval;
 mod job;
 mod job_options;
 mod keep;
@@ -22,6 +23,7 @@ mod lsn;
 pub mod mutant;
 mod name_ending;
 mod name_pattern;
+mod option_table;
 mod party;
 mod position;
 mod restore_options;
@@ -52,6 +54,7 @@ pub use ids::{
     ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId, RelationId,
     RequestKey, SourceName, TaskId, WorkerId,
 };
+pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
 pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions};
 pub use keep::{Age, Keep, KeepChange};
@@ -59,6 +62,7 @@ pub use locality::{Locality, LocalityError, Tier};
 pub use lsn::Lsn;
 pub use name_ending::with_ending;
 pub use name_pattern::NamePattern;
+pub use option_table::{JobOption, ValueKind};
 pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
 pub use restore_options::{NEXT_STEP, RestoreOptions};

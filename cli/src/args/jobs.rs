@@ -1,12 +1,12 @@
 //! Arguments of commands about backups and jobs.
 
 use clap::{Args, Subcommand, ValueHint};
-use holdfast_client::{give_up_after, v1};
 use holdfast_types::{AsOf, ErrorCode, Fault, Locality};
 use std::convert::Infallible;
 use std::str::FromStr;
 
 use super::help::{CLUSTER, ENCRYPTION, HERE, LEFT_OUT, NAMES};
+use super::options::{BackupOptionArgs, RestoreOptionArgs};
 use super::{CollectionArg, KeyArgs, RawAddress, times};
 
 /// Streams of a job that is run without a cluster.
@@ -40,48 +40,6 @@ pub(crate) struct TargetArgs {
     /// Only this table; may be repeated
     #[arg(long, short_alias = 't', value_name = "DATABASE.TABLE")]
     pub(crate) table: Vec<String>,
-}
-
-/// Options that backups, restores and schedules have in common.
-#[derive(Debug, Clone, Default, Args)]
-pub(crate) struct JobOptionArgs {
-    /// Fail at the first object that cannot be backed up or restored, in the place of going on without it
-    #[arg(long)]
-    pub(crate) strict: bool,
-    /// PostgreSQL: leave out databases whose name fits (*, ?, double quotes, as in pg_dump); may be repeated
-    #[arg(long, value_name = "PATTERN")]
-    pub(crate) exclude_database: Vec<String>,
-    /// PostgreSQL: leave out schemas, written SCHEMA or DATABASE.SCHEMA; may be repeated
-    #[arg(long, short_alias = 'N', value_name = "PATTERN")]
-    pub(crate) exclude_schema: Vec<String>,
-    /// PostgreSQL: leave out tables, written TABLE, SCHEMA.TABLE or DATABASE.SCHEMA.TABLE; may be repeated
-    #[arg(long, short_alias = 'T', value_name = "PATTERN")]
-    pub(crate) exclude_table: Vec<String>,
-    /// PostgreSQL: no roles, memberships and tablespaces
-    #[arg(long)]
-    pub(crate) no_globals: bool,
-    /// Fail when a member, a store or a worker has been away, slow or full for so long: 90min, 2h; a day unless the cluster's setting says otherwise
-    #[arg(long, value_name = "TIME", value_parser = give_up_after)]
-    pub(crate) give_up_after: Option<u64>,
-}
-
-impl JobOptionArgs {
-    /// As they are asked for; `None` if nothing is.
-    pub(crate) fn wire(self) -> Option<v1::JobOptions> {
-        let options = v1::JobOptions {
-            strict: self.strict,
-            exclude_databases: self.exclude_database,
-            exclude_schemas: self.exclude_schema,
-            exclude_tables: self.exclude_table,
-            globals: match self.no_globals {
-                true => "none",
-                false => "",
-            }
-            .to_owned(),
-            give_up_after_ms: self.give_up_after,
-        };
-        (options != v1::JobOptions::default()).then_some(options)
-    }
 }
 
 /// Running a job in this process, without a cluster.
@@ -145,8 +103,8 @@ pub(crate) struct BackupArgs {
     /// Keep every version of every row since the last backup of the chain
     #[arg(long)]
     pub(crate) revision_history: bool,
-    #[command(flatten, next_help_heading = LEFT_OUT)]
-    pub(crate) options: JobOptionArgs,
+    #[command(flatten)]
+    pub(crate) options: BackupOptionArgs,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
     /// How a key follows from the passphrase of a new chain
@@ -199,6 +157,7 @@ fn first_given<const N: usize>(options: [(&'static str, bool); N]) -> Option<&'s
 
 /// What is restored, from which collection, and onto what.
 #[derive(Debug, Args)]
+#[command(mut_arg("globals_only", |flag| flag.conflicts_with_all(["database", "table"])))]
 pub(crate) struct RestoreArgs {
     /// The collection: a directory, or a URI. FROM before it means everything in it; without, and with several databases in it, you are asked which
     #[arg(value_name = "[FROM] COLLECTION", num_args = 0..=5, value_hint = ValueHint::AnyPath)]
@@ -256,11 +215,8 @@ pub(crate) struct RestoreArgs {
     /// PostgreSQL, with --table: refuse the restore if there is a table of that name. Without, and without --strict, the restored tables get free names then, such as orders_20261222_0600
     #[arg(long, help_heading = NAMES)]
     pub(crate) fail_if_exists: bool,
-    #[command(flatten, next_help_heading = LEFT_OUT)]
-    pub(crate) options: JobOptionArgs,
-    /// PostgreSQL: only roles, memberships and tablespaces
-    #[arg(long, conflicts_with_all = ["no_globals", "database", "table"], help_heading = LEFT_OUT)]
-    pub(crate) globals_only: bool,
+    #[command(flatten)]
+    pub(crate) options: RestoreOptionArgs,
     /// PostgreSQL: everything but the rows
     #[arg(long, help_heading = LEFT_OUT)]
     pub(crate) schema_only: bool,

@@ -1,5 +1,6 @@
 //! Arguments of commands about processes, clusters and sources.
 
+use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_types::{AsOf, Locality, Millis, SourceName, TableName, WorkerId};
 use std::str::FromStr;
@@ -182,8 +183,8 @@ pub(crate) struct LimitArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=64))]
     pub(crate) streams: Option<u32>,
     /// PostgreSQL: how many MiB of rows one worker reads a second; 0 for no limit
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576))]
-    pub(crate) max_rate_mib: Option<u64>,
+    #[arg(long = "max-rate-mib", value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576).map(|mib| mib << 20))]
+    pub(crate) bytes_per_second: Option<u64>,
     /// PostgreSQL: how many GiB of log a hold may keep on the server before it is given up; 0 for what is usual
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576))]
     pub(crate) wal_budget_gib: Option<u64>,

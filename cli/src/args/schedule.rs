@@ -1,13 +1,10 @@
 //! Schedules on the command line.
 
 use clap::{Args, Subcommand, ValueHint};
-use holdfast_client::{give_up_after, v1};
-use holdfast_types::{Fault, Locality, OnFailure, OnPrevious};
+use holdfast_types::{Locality, OnFailure, OnPrevious};
 
-use super::{CollectionArg, JobOptionArgs, KeyArgs, NewKeyArgs, TargetArgs, times};
-
-/// For how many milliseconds a job waits for somebody who is away; `None`: as the cluster's setting says.
-type OutageLimit = Option<u64>;
+use super::options::{AlterOptionArgs, BackupOptionArgs};
+use super::{CollectionArg, KeyArgs, NewKeyArgs, TargetArgs, times};
 
 /// What can be asked of schedules.
 #[derive(Debug, Subcommand)]
@@ -76,7 +73,7 @@ pub(crate) struct CreateScheduleArgs {
     #[command(flatten)]
     pub(crate) target: TargetArgs,
     #[command(flatten)]
-    pub(crate) options: JobOptionArgs,
+    pub(crate) options: BackupOptionArgs,
     /// Keep every version of every row between the backups
     #[arg(long)]
     pub(crate) revision_history: bool,
@@ -130,24 +127,8 @@ pub(crate) struct AlterScheduleArgs {
     /// Only workers in this locality take part, from the next run on; empty: all may
     #[arg(long, value_name = "LOCALITY", group = "changes")]
     pub(crate) execution_locality: Option<Locality>,
-    /// Whether a run fails at the first object that cannot be backed up, in the place of going on without it
-    #[arg(long, value_name = "true|false", group = "changes")]
-    pub(crate) strict: Option<bool>,
-    /// PostgreSQL: leave out these databases in the place of those before, from the next full on; may be repeated; empty: none
-    #[arg(long, value_name = "PATTERN", group = "changes")]
-    pub(crate) exclude_database: Vec<String>,
-    /// PostgreSQL: leave out these schemas in the place of those before, likewise
-    #[arg(long, value_name = "PATTERN", group = "changes")]
-    pub(crate) exclude_schema: Vec<String>,
-    /// PostgreSQL: leave out these tables in the place of those before, likewise
-    #[arg(long, value_name = "PATTERN", group = "changes")]
-    pub(crate) exclude_table: Vec<String>,
-    /// PostgreSQL: whether roles, memberships and tablespaces are left out
-    #[arg(long, value_name = "true|false", group = "changes")]
-    pub(crate) no_globals: Option<bool>,
-    /// How long a run waits for a member, a store or a worker before it fails: 90min, 2h; empty: as the cluster's setting says
-    #[arg(long, value_name = "TIME", group = "changes", value_parser = outage_limit)]
-    pub(crate) give_up_after: Option<OutageLimit>,
+    #[command(flatten)]
+    pub(crate) options: AlterOptionArgs,
     /// After a failure: retry, reschedule or pause
     #[arg(long, value_name = "WHAT", group = "changes")]
     pub(crate) on_execution_failure: Option<OnFailure>,
@@ -165,58 +146,12 @@ pub(crate) struct AlterScheduleArgs {
     pub(crate) keys: NewKeyArgs,
 }
 
-impl AlterScheduleArgs {
-    /// Whether any of the options changes that backups have in common.
-    pub(crate) fn has_job_options(&self) -> bool {
-        let lists = [
-            &self.exclude_database,
-            &self.exclude_schema,
-            &self.exclude_table,
-        ];
-        let others = [
-            self.strict.is_some(),
-            self.no_globals.is_some(),
-            self.give_up_after.is_some(),
-        ];
-        others.contains(&true) || lists.iter().any(|it| !it.is_empty())
-    }
-
-    /// These options, of which the schedule has those `before`.
-    pub(crate) fn job_options(&self, before: v1::JobOptions) -> v1::JobOptions {
-        let patterns = |given: &[String], before: Vec<String>| match given {
-            [] => before,
-            given => {
-                let patterns = given.iter().filter(|pattern| !pattern.is_empty());
-                patterns.cloned().collect()
-            }
-        };
-        v1::JobOptions {
-            strict: self.strict.unwrap_or(before.strict),
-            exclude_databases: patterns(&self.exclude_database, before.exclude_databases),
-            exclude_schemas: patterns(&self.exclude_schema, before.exclude_schemas),
-            exclude_tables: patterns(&self.exclude_table, before.exclude_tables),
-            globals: match self.no_globals {
-                Some(true) => "none".to_owned(),
-                Some(false) => String::new(),
-                None => before.globals,
-            },
-            give_up_after_ms: self.give_up_after.unwrap_or(before.give_up_after_ms),
-        }
-    }
-}
-
-fn outage_limit(text: &str) -> Result<OutageLimit, Fault> {
-    match text {
-        "" => Ok(None),
-        text => give_up_after(text).map(Some),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::args::{Cli, Command};
     use clap::{CommandFactory, Parser};
+    use holdfast_types::{Globals, JobOptions, Millis};
     use std::collections::BTreeSet;
 
     /// Options that say what a schedule is: another one is another schedule.
@@ -257,29 +192,22 @@ mod tests {
             let Command::Schedule(ScheduleCommand::Alter(arguments)) = cli.command else {
                 panic!("another command");
             };
-            let before = v1::JobOptions {
-                exclude_tables: vec!["log".to_owned()],
-                globals: "none".to_owned(),
-                give_up_after_ms: Some(1_000),
-                ..v1::JobOptions::default()
+            let mut before = JobOptions {
+                globals: Globals::Without,
+                give_up_after: Some(Millis(1_000)),
+                ..JobOptions::default()
             };
-            arguments
-                .has_job_options()
-                .then(|| arguments.job_options(before))
+            before.exclude.tables = vec!["log".to_owned()];
+            let after = arguments.options.wire?.apply_to(before).expect("legal");
+            Some(after.given().join(", "))
         };
         assert_eq!(altered("--label x"), None);
         let changed =
             altered("--strict true --exclude-schema a --exclude-schema b.c --give-up-after 2h");
-        let expected = v1::JobOptions {
-            strict: true,
-            exclude_databases: Vec::new(),
-            exclude_schemas: vec!["a".to_owned(), "b.c".to_owned()],
-            exclude_tables: vec!["log".to_owned()],
-            globals: "none".to_owned(),
-            give_up_after_ms: Some(7_200_000),
-        };
-        assert_eq!(changed, Some(expected));
+        let expected = "strict, exclude_schemas = ('a', 'b.c'), exclude_tables = ('log'), \
+                        globals = false, give_up_after = '2h'";
+        assert_eq!(changed.as_deref(), Some(expected));
         let none = altered("--exclude-table= --no-globals false --give-up-after=");
-        assert_eq!(none, Some(v1::JobOptions::default()));
+        assert_eq!(none.as_deref(), Some(""));
     }
 }

@@ -277,7 +277,10 @@ async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
 
 /// Says which databases are backed up where the address may have been meant otherwise.
 async fn tell_databases(context: &Context, opened: &OpenServer, arguments: &BackupArgs) {
-    let (target, excluded) = (&arguments.target, &arguments.options.exclude_database);
+    let (target, excluded) = (
+        &arguments.target,
+        &arguments.options.parsed.exclude.databases,
+    );
     let named = opened.server.database.as_deref();
     let is_whole = target.database.is_empty() && target.table.is_empty() && excluded.is_empty();
     let is_maintenance = named == Some(MAINTENANCE) && target.database == [MAINTENANCE];
@@ -348,7 +351,7 @@ fn request(
         start_chain,
         more_into,
         encryption: None,
-        options: arguments.options.wire(),
+        options: arguments.options.wire,
     })
 }
 

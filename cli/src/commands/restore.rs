@@ -345,9 +345,9 @@ impl RestoreInvocation {
             new_name_if_exists: !arguments.target.table.is_empty()
                 && arguments.new_table_name.is_none()
                 && !arguments.fail_if_exists
-                && !arguments.options.strict,
+                && !arguments.options.parsed.strict,
             utc_offset: self.utc_offset,
-            last_state: !arguments.options.strict,
+            last_state: !arguments.options.parsed.strict,
             new_table_name: arguments.new_table_name.unwrap_or_default(),
             schema_only: arguments.schema_only,
             skip_missing_foreign_keys: arguments.skip_missing_foreign_keys,
@@ -359,13 +359,7 @@ impl RestoreInvocation {
             verify_backup_table_data: arguments.verify_backup_table_data,
             members: arguments.only,
             encryption: self.encryption,
-            options: match arguments.globals_only {
-                true => Some(v1::JobOptions {
-                    globals: "only".to_owned(),
-                    ..arguments.options.wire().unwrap_or_default()
-                }),
-                false => arguments.options.wire(),
-            },
+            options: arguments.options.wire,
         })
     }
 }

@@ -66,16 +66,11 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         ScheduleCommand::Alter(arguments) => {
             let encryption = keys::further(context, &arguments.keys).await?;
             let found = named(&api, &arguments.schedule).await?;
-            let options = arguments.has_job_options().then(|| {
-                let before = found.first().and_then(|it| it.options.clone());
-                arguments.job_options(before.unwrap_or_default())
-            });
             let changed = api
                 .alter_schedule(v1::AlterScheduleRequest {
                     // Either of a pair stands for both.
                     schedule: found.first().map_or(0, |it| it.id),
                     encryption,
-                    options,
                     ..alter(context, *arguments)?
                 })
                 .await?;
@@ -161,7 +156,7 @@ fn create(
         keep: arguments.keep.unwrap_or_default(),
         keep_fulls: arguments.keep_fulls.unwrap_or_default(),
         dry_run: false,
-        options: arguments.options.wire(),
+        options: arguments.options.wire,
     })
 }
 
@@ -187,6 +182,6 @@ fn alter(
         keep: arguments.keep,
         keep_fulls: arguments.keep_fulls,
         execution_locality: arguments.execution_locality.map(|it| it.to_string()),
-        options: None,
+        options: arguments.options.wire,
     })
 }

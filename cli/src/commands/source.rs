@@ -176,7 +176,7 @@ fn request(
 fn limited(member: v1::Member, limits: &LimitArgs) -> v1::Member {
     v1::Member {
         streams: limits.streams,
-        bytes_per_second: limits.max_rate_mib.map(|mib| mib << 20),
+        bytes_per_second: limits.bytes_per_second,
         wal_budget: limits.wal_budget_gib.map(|gib| gib << 30),
         ..member
     }

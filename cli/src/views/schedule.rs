@@ -1,7 +1,6 @@
 //! Schedules.
 
 use holdfast_client::v1;
-use holdfast_types::JobOptions;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -109,11 +108,9 @@ impl From<v1::Schedule> for ScheduleView {
             last_expiry: id(schedule.last_expiry),
             overdue_since: some(schedule.overdue_since),
             newest_backup: some(schedule.newest_backup),
-            options: (schedule
-                .options
-                .and_then(|it| JobOptions::try_from(it).ok()))
-            .map(|options| options.given())
-            .unwrap_or_default(),
+            options: (schedule.options.and_then(|it| it.read().ok()))
+                .map(|options| options.given())
+                .unwrap_or_default(),
         }
     }
 }

@@ -85,8 +85,8 @@ pub(crate) async fn alter(
         locality,
     });
     let mut further: Vec<Action> = place.into_iter().collect();
-    if request.options.is_some() {
-        let options = submit::job_options(request.options)?;
+    if let Some(changes) = request.options {
+        let options = changes.apply_to(full.template.job_options.clone())?;
         let source = &full.template.source;
         (core.replica).read(|ledger| submit::check_options_of(ledger, source, &options))?;
         further.push(Action::SetScheduleOptions {

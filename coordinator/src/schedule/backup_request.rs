@@ -34,7 +34,7 @@ pub(crate) fn make_request(
         execution_locality: template.execution_locality.to_string(),
         start_chain: None,
         encryption: open_keys(core, template.keys.as_ref())?,
-        options: Some(template.job_options.clone().into()),
+        options: v1::JobOptions::of(template.job_options.values()),
     })
 }
 

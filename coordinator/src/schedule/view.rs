@@ -126,8 +126,7 @@ impl<'a> Viewer<'a> {
             },
             overdue_since: shown(overdue_since(ledger, record, now)),
             newest_backup: shown(newest(ledger, record)),
-            options: (!template.job_options.is_default())
-                .then(|| template.job_options.clone().into()),
+            options: v1::JobOptions::of(template.job_options.values()),
         }
     }
 

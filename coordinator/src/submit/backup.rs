@@ -6,16 +6,15 @@ use holdfast_keys::KeyRing;
 use holdfast_ledger::{Job, LayerRecord, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, BackupMember, BackupMode, BackupSpec, ChainKey, ClusterId, ErrorCode, Fault, Globals,
-    Hlc, HoldId, HoldUse, JobOptions, JobSpec, LayerPath, Locality, Millis, ParentLayer,
-    RequestKey, SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir,
-    incremental_subdir,
+    AsOf, BackupMember, BackupMode, BackupSpec, ChainKey, ClusterId, ErrorCode, Fault, Hlc, HoldId,
+    HoldUse, JobKind, JobOptions, JobSpec, LayerPath, Locality, Millis, ParentLayer, RequestKey,
+    SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir, incremental_subdir,
 };
 
 use super::compaction::submit_compaction;
 use super::{
-    catch_up, check_job_options, earlier_job, execution_locality, job_options, own_key, part_size,
-    propose, request_key, target::read_target,
+    catch_up, earlier_job, execution_locality, job_options, own_key, part_size, propose,
+    request_key, target::read_target,
 };
 use crate::core::Core;
 use crate::encryption::{OpenChain, new_chain, open_chain, read_ring};
@@ -202,14 +201,7 @@ pub(super) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
         let what = format!("source {} of kind {kind} {what}", parsed.source);
         Err(Fault::new(code, what).hint(hint))
     };
-    check_job_options(&parsed.job_options, kind)?;
-    if parsed.job_options.globals == Globals::Only {
-        return refuse(
-            ErrorCode::Unsupported,
-            "has no backup of its roles and tablespaces alone",
-            "every backup has them, and a restore can bring them alone",
-        );
-    }
+    parsed.job_options.check(JobKind::Backup, kind)?;
     if kind.is_logged() {
         if parsed.as_of.is_some() {
             return refuse(

@@ -12,7 +12,7 @@ mod verify;
 use holdfast_ledger::{Action, Ledger, Outcome, Setting};
 use holdfast_proto::v1;
 use holdfast_types::{
-    ErrorCode, Fault, HoldId, JobId, JobOptions, JobSpec, Locality, RequestKey, SourceKind,
+    ErrorCode, Fault, HoldId, JobId, JobKind, JobOptions, JobSpec, Locality, RequestKey,
     SourceName, Timestamp,
 };
 
@@ -59,7 +59,7 @@ fn execution_locality(text: &str) -> Result<Locality, Fault> {
 
 /// The options that jobs of all kinds of sources have in common, as far as this kind knows them.
 pub(crate) fn job_options(wire: Option<v1::JobOptions>) -> Result<JobOptions, Fault> {
-    wire.map_or_else(|| Ok(JobOptions::default()), JobOptions::try_from)
+    wire.unwrap_or_default().read()
 }
 
 /// Refuses options that a source does not know.
@@ -69,24 +69,7 @@ pub(crate) fn check_options_of(
     options: &JobOptions,
 ) -> Result<(), Fault> {
     let (_, source) = backup::identify(ledger, source)?;
-    check_job_options(options, source.kind)
-}
-
-/// Refuses options that a kind of source does not know: none is ever ignored.
-fn check_job_options(options: &JobOptions, kind: SourceKind) -> Result<(), Fault> {
-    let unknown = JobOptions {
-        strict: false,
-        give_up_after: None,
-        ..options.clone()
-    };
-    match unknown.given().first() {
-        Some(option) if !kind.is_logged() => Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!("cannot use {option} with a source of kind {kind}"),
-        )
-        .hint("name the databases or tables that are wanted")),
-        _ => Ok(()),
-    }
+    options.check(JobKind::Backup, source.kind)
 }
 
 /// The job that this request key made before.

@@ -9,9 +9,9 @@ use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_keys::KeyRing;
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, ChainKey, ErrorCode, Fault, Globals, JobOptions, JobSpec, Locality, Position, RequestKey,
-    RestoreOptions, RestoreSpec, SourceKind, SourceName, SourceRecord, TableName, Target,
-    Timestamp,
+    AsOf, ChainKey, ErrorCode, Fault, Globals, JobKind, JobOptions, JobSpec, Locality, Position,
+    RequestKey, RestoreOptions, RestoreSpec, SourceKind, SourceName, SourceRecord, TableName,
+    Target, Timestamp,
 };
 use std::collections::BTreeSet;
 
@@ -22,8 +22,8 @@ use self::members::{
 use self::names::NewNames;
 use self::read_chain::{RestoreChain, find_chain};
 use super::{
-    backup::identify, catch_up, check_job_options, earlier_job, execution_locality, job_options,
-    own_key, part_size, propose, target::read_target,
+    backup::identify, catch_up, earlier_job, execution_locality, job_options, own_key, part_size,
+    propose, target::read_target,
 };
 use crate::core::Core;
 use crate::encryption::read_ring;
@@ -144,7 +144,7 @@ fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
         )
         .hint("verify the backup instead: that reads all of it and writes nothing"));
     }
-    check_job_options(&parsed.job_options, kind)?;
+    parsed.job_options.check(JobKind::Restore, kind)?;
     let given = parsed.options.given();
     if let (Some(option), false) = (given.first(), kind.descriptor().has_definitions) {
         return Err(Fault::new(

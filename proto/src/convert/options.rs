@@ -1,72 +1,47 @@
 //! Options of jobs.
 
-use holdfast_types::{ErrorCode, Exclusions, Fault, Globals, JobOptions, Millis};
+use holdfast_types::{Fault, JobOption, JobOptions};
 
 use crate::v1;
 
-const GLOBALS_ONLY: &str = "only";
-const NO_GLOBALS: &str = "none";
-
-impl From<JobOptions> for v1::JobOptions {
-    fn from(options: JobOptions) -> Self {
-        Self {
-            strict: options.strict,
-            exclude_databases: options.exclude.databases,
-            exclude_schemas: options.exclude.schemas,
-            exclude_tables: options.exclude.tables,
-            globals: match options.globals {
-                Globals::AsTarget => "",
-                Globals::Only => GLOBALS_ONLY,
-                Globals::Without => NO_GLOBALS,
-            }
-            .to_owned(),
-            give_up_after_ms: options.give_up_after.map(|limit| limit.0),
-        }
+impl v1::JobOptions {
+    /// A message of these options and their values, or `None` if there are none.
+    pub fn of(given: impl IntoIterator<Item = (&'static JobOption, Vec<String>)>) -> Option<Self> {
+        let given = given.into_iter().map(|(option, values)| v1::JobOption {
+            name: option.name.to_owned(),
+            values,
+        });
+        let given: Vec<_> = given.collect();
+        (!given.is_empty()).then_some(Self { given })
     }
-}
 
-impl TryFrom<v1::JobOptions> for JobOptions {
-    type Error = Fault;
+    /// Returns `options` with the changes in this message.
+    ///
+    /// # Errors
+    /// As [`JobOptions::set`].
+    pub fn apply_to(&self, mut options: JobOptions) -> Result<JobOptions, Fault> {
+        for option in &self.given {
+            options.set(&option.name, &option.values)?;
+        }
+        Ok(options)
+    }
 
-    /// Reads the options, and sees that patterns are some.
-    fn try_from(wire: v1::JobOptions) -> Result<Self, Fault> {
-        let exclude = Exclusions {
-            databases: wire.exclude_databases,
-            schemas: wire.exclude_schemas,
-            tables: wire.exclude_tables,
-        };
-        exclude.read()?;
-        Ok(Self {
-            strict: wire.strict,
-            exclude,
-            globals: match wire.globals.as_str() {
-                "" => Globals::AsTarget,
-                GLOBALS_ONLY => Globals::Only,
-                NO_GLOBALS => Globals::Without,
-                other => {
-                    return Err(Fault::new(
-                        ErrorCode::InvalidArgument,
-                        format!(
-                            "globals are only or none, and not \"{}\"",
-                            other.escape_debug()
-                        ),
-                    ));
-                }
-            },
-            give_up_after: wire.give_up_after_ms.map(Millis),
-            // Nobody asks for one: it is chosen when a restore is accepted.
-            name_ending: None,
-        })
+    /// Validates and converts the message.
+    ///
+    /// # Errors
+    /// As [`JobOptions::set`].
+    pub fn read(&self) -> Result<JobOptions, Fault> {
+        self.apply_to(JobOptions::default())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::{Exclusions, Globals, Millis};
 
-    #[test]
-    fn options_go_there_and_back() {
-        let options = JobOptions {
+    fn options() -> JobOptions {
+        JobOptions {
             strict: true,
             exclude: Exclusions {
                 databases: vec!["a*".to_owned()],
@@ -75,14 +50,25 @@ mod tests {
             },
             globals: Globals::Without,
             give_up_after: Some(Millis(0)),
-            name_ending: None,
-        };
-        let wire = v1::JobOptions::from(options.clone());
-        assert_eq!(JobOptions::try_from(wire.clone()), Ok(options));
-        let wrong = v1::JobOptions {
-            globals: "some".to_owned(),
-            ..wire
-        };
-        assert!(JobOptions::try_from(wrong).is_err());
+            ..JobOptions::default()
+        }
+    }
+
+    #[test]
+    fn options_go_there_and_back() {
+        let mut wire = v1::JobOptions::of(options().values()).expect("some");
+        assert_eq!(wire.read(), Ok(options()));
+        wire.given[0].name = "unknown".to_owned();
+        assert!(wire.read().is_err());
+        assert_eq!(v1::JobOptions::of(JobOptions::default().values()), None);
+    }
+
+    #[test]
+    fn a_change_keeps_the_options_that_it_does_not_name() {
+        let tables = JobOption::named("exclude_tables").expect("an option");
+        let change = v1::JobOptions::of([(tables, vec![String::new()])]).expect("some");
+        let mut expected = options();
+        expected.exclude.tables.clear();
+        assert_eq!(change.apply_to(options()), Ok(expected));
     }
 }

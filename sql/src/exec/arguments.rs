@@ -1,7 +1,7 @@
 //! What is written in a statement, with its placeholders filled in.
 
-use holdfast_client::{give_up_after, v1};
-use holdfast_types::AsOf;
+use holdfast_client::v1;
+use holdfast_types::{AsOf, JobOption};
 
 use super::Execution;
 use crate::error::{SqlError, state};
@@ -10,18 +10,6 @@ use crate::rows::Value;
 use crate::syntax::expression::{Expr, Str};
 use crate::syntax::options::{OptionValue, Options, Truth};
 use crate::times::{ago_text, as_of_text};
-
-/// The options that backups, restores and schedules have in common.
-pub(super) const JOB_OPTIONS: [&str; 6] = [
-    "strict",
-    "exclude_databases",
-    "exclude_schemas",
-    "exclude_tables",
-    "globals",
-    "give_up_after",
-];
-/// Of RESTORE alone.
-const GLOBALS_ONLY: &str = "globals_only";
 
 fn wrong_type(number: u16, what: &str) -> SqlError {
     SqlError::new(
@@ -91,65 +79,33 @@ impl Execution<'_> {
         }))
     }
 
-    /// Several texts. An empty one takes back what was said before.
-    fn option_texts(&self, options: &Options, name: &str) -> Result<Option<Vec<String>>, SqlError> {
-        let Some(OptionValue::Texts(texts)) = options.get(name) else {
-            return Ok(None);
-        };
-        let mut read = Vec::new();
-        for text in texts {
-            read.push(self.text(text)?);
-        }
-        read.retain(|text| !text.is_empty());
-        Ok(Some(read))
-    }
-
-    /// The options that backups, restores and schedules have in common, if any is given. Those that are not given stay as they were `before`.
+    /// The job options that a statement gives, if any.
     pub(super) fn job_options(
         &self,
         options: &Options,
-        before: v1::JobOptions,
     ) -> Result<Option<v1::JobOptions>, SqlError> {
-        let is_given = |name: &str| JOB_OPTIONS.contains(&name) || name == GLOBALS_ONLY;
-        let mut names = options.iter().map(|(option, _)| option.name);
-        if !names.any(is_given) {
-            return Ok(None);
+        let mut given = Vec::new();
+        for (spec, value) in options.iter() {
+            let Some(option) = JobOption::named(spec.name) else {
+                continue;
+            };
+            let values = match value {
+                OptionValue::Text(text) => vec![self.text(text)?],
+                OptionValue::Texts(texts) | OptionValue::Uris(texts) => {
+                    let texts = texts.iter().map(|text| self.text(text));
+                    texts.collect::<Result<_, _>>()?
+                }
+                OptionValue::On | OptionValue::Bool(_) => {
+                    let value = self.option_bool(options, spec.name)?;
+                    vec![value.unwrap_or(true).to_string()]
+                }
+            };
+            given.push((option, values));
         }
-        let is_alone = options
-            .iter()
-            .any(|(option, _)| option.name == GLOBALS_ONLY);
-        let globals = match (is_alone, self.option_bool(options, "globals")?) {
-            (true, Some(false)) => {
-                return Err(SqlError::new(
-                    state::INVALID_PARAMETER_VALUE,
-                    "cannot have both globals_only and globals = false",
-                ));
-            }
-            (true, _) => "only".to_owned(),
-            (false, Some(false)) => "none".to_owned(),
-            (false, Some(true)) => String::new(),
-            (false, None) => before.globals,
-        };
-        Ok(Some(v1::JobOptions {
-            strict: self
-                .option_bool(options, "strict")?
-                .unwrap_or(before.strict),
-            exclude_databases: self
-                .option_texts(options, "exclude_databases")?
-                .unwrap_or(before.exclude_databases),
-            exclude_schemas: self
-                .option_texts(options, "exclude_schemas")?
-                .unwrap_or(before.exclude_schemas),
-            exclude_tables: self
-                .option_texts(options, "exclude_tables")?
-                .unwrap_or(before.exclude_tables),
-            globals,
-            give_up_after_ms: match self.option_text(options, "give_up_after")? {
-                None => before.give_up_after_ms,
-                Some(text) if text.is_empty() => None,
-                Some(text) => Some(give_up_after(&text)?),
-            },
-        }))
+        let message = v1::JobOptions::of(given);
+        // EXPLAIN sends no request, and must refuse illegal values too.
+        message.as_ref().map(v1::JobOptions::read).transpose()?;
+        Ok(message)
     }
 
     pub(super) fn option_bool(

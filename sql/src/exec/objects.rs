@@ -359,11 +359,8 @@ pub(super) fn bytes(option: &str, text: &str) -> Result<u64, SqlError> {
 fn written(member: v1::Member) -> Member {
     let mut options = Options::none(&MEMBER);
     let mut give = |name: &str, text: String| {
-        if let Some(place) = MEMBER.options.iter().position(|option| option.name == name)
-            && !text.is_empty()
-        {
-            let value = OptionValue::Text(Str::Literal(text));
-            options.given.insert(place, value);
+        if !text.is_empty() {
+            options.set(name, OptionValue::Text(Str::Literal(text)));
         }
     };
     give("locality", member.locality);

@@ -1,7 +1,7 @@
 //! A schedule as SQL: the statement that it performs, and the one that would make it.
 
 use holdfast_client::v1;
-use holdfast_types::Millis;
+use holdfast_types::ValueKind;
 
 use crate::syntax::ast::{
     Backup, CreateSchedule, FullCadence, IntoClause, Statement, TablePattern, Targets,
@@ -92,53 +92,36 @@ fn targets_of(schedule: &v1::Schedule) -> Targets {
 
 fn options_of(schedule: &v1::Schedule, is_detached: bool) -> Options {
     let mut options = Options::none(&options::BACKUP);
-    let mut give = |name: &str, value: OptionValue| {
-        let mut places = options::BACKUP.options.iter();
-        if let Some(place) = places.position(|option| option.name == name) {
-            options.given.insert(place, value);
-        }
-    };
     if schedule.revision_history {
-        give("revision_history", OptionValue::Bool(Truth::Value(true)));
+        options.set("revision_history", OptionValue::Bool(Truth::Value(true)));
     }
     if is_detached {
-        give("detached", OptionValue::On);
+        options.set("detached", OptionValue::On);
     }
     if !schedule.execution_locality.is_empty() {
         let locality = Str::Literal(schedule.execution_locality.clone());
-        give("execution locality", OptionValue::Text(locality));
+        options.set("execution locality", OptionValue::Text(locality));
     }
-    if let Some(own) = &schedule.options {
-        if own.strict {
-            give("strict", OptionValue::Bool(Truth::Value(true)));
-        }
-        for (name, patterns) in [
-            ("exclude_databases", &own.exclude_databases),
-            ("exclude_schemas", &own.exclude_schemas),
-            ("exclude_tables", &own.exclude_tables),
-        ] {
-            if !patterns.is_empty() {
-                let patterns = patterns.iter().cloned().map(Str::Literal);
-                give(name, OptionValue::Texts(patterns.collect()));
+    let own = schedule.options.as_ref().and_then(|own| own.read().ok());
+    for (option, values) in own.unwrap_or_default().values() {
+        let value = match option.kind() {
+            ValueKind::Bool { default } => OptionValue::Bool(Truth::Value(!default)),
+            ValueKind::Patterns => {
+                OptionValue::Texts(values.into_iter().map(Str::Literal).collect())
             }
-        }
-        if own.globals == "none" {
-            give("globals", OptionValue::Bool(Truth::Value(false)));
-        }
-        if let Some(limit) = own.give_up_after_ms {
-            let limit = Str::Literal(Millis(limit).in_words());
-            give("give_up_after", OptionValue::Text(limit));
-        }
+            ValueKind::Duration => OptionValue::Text(Str::Literal(values.concat())),
+        };
+        options.set(option.name, value);
     }
     // Neither was secret when the cluster gave it.
     if let Some(keys) = &schedule.keys {
         if keys.passphrase {
             let hidden = Str::Literal("*****".to_owned());
-            give("encryption_passphrase", OptionValue::Text(hidden));
+            options.set("encryption_passphrase", OptionValue::Text(hidden));
         }
         if !keys.kms.is_empty() {
             let uris = keys.kms.iter().cloned().map(Str::Literal);
-            give("kms", OptionValue::Uris(uris.collect()));
+            options.set("kms", OptionValue::Uris(uris.collect()));
         }
     }
     options

@@ -1,8 +1,8 @@
 //! Schedules: CREATE SCHEDULE FOR BACKUP, ALTER BACKUP SCHEDULE, SHOW SCHEDULES, and PAUSE, RESUME and DROP.
 
 use holdfast_client::{find_schedules, v1};
+use holdfast_types::{JobKind, JobOption};
 
-use super::arguments::JOB_OPTIONS;
 use super::schedule_options::{ScheduleOptions, twice};
 use super::schedule_text::{backup_of, created};
 use super::submit::one_encryption;
@@ -87,7 +87,7 @@ impl Execution<'_> {
             keep: requested.keep.unwrap_or_default(),
             keep_fulls: requested.keep_fulls.unwrap_or_default(),
             dry_run: false,
-            options: self.job_options(options, v1::JobOptions::default())?,
+            options: self.job_options(options)?,
         })
     }
 
@@ -138,13 +138,9 @@ impl Execution<'_> {
                         continue;
                     }
                     let (history, keys) = self.altered_options(options)?;
-                    let is_job_option = |name: &str| JOB_OPTIONS.contains(&name);
-                    if options.iter().any(|(option, _)| is_job_option(option.name)) {
-                        let before = match request.options.take() {
-                            Some(before) => before,
-                            None => self.options_of_schedule(schedule).await?,
-                        };
-                        request.options = self.job_options(options, before)?;
+                    if let Some(changes) = self.job_options(options)? {
+                        let all = request.options.get_or_insert_default();
+                        all.given.extend(changes.given);
                     }
                     let is_again = [
                         history.is_some() && request.revision_history.is_some(),
@@ -208,15 +204,6 @@ impl Execution<'_> {
         Ok(found.first().map_or(0, |schedule| schedule.id))
     }
 
-    /// The further options that the backups of a schedule have now.
-    async fn options_of_schedule(&self, id: u64) -> Result<v1::JobOptions, SqlError> {
-        let schedules = self.api().list_schedules().await?.schedules;
-        let found = schedules.into_iter().find(|schedule| schedule.id == id);
-        Ok(found
-            .and_then(|schedule| schedule.options)
-            .unwrap_or_default())
-    }
-
     /// EXECUTE [FULL] IMMEDIATELY: the incrementals of a pair, unless it says FULL.
     async fn run_now(
         &self,
@@ -254,12 +241,13 @@ impl Execution<'_> {
             ));
         }
         let changeable = ["revision_history", "encryption_passphrase", "kms"];
+        let shared: Vec<_> = JobOption::of(JobKind::Backup).map(|it| it.name).collect();
         let mut given = options.iter().map(|(option, _)| option.name);
-        let other = given.find(|name| !changeable.contains(name) && !JOB_OPTIONS.contains(name));
+        let other = given.find(|name| !changeable.contains(name) && !shared.contains(name));
         if let Some(name) = other {
             return Err(SqlError::unsupported(format_args!(
                 "SET WITH {name}: a schedule's revision_history, execution locality, encryption_passphrase, kms, {} can be changed",
-                JOB_OPTIONS.join(", ")
+                shared.join(", ")
             )));
         }
         one_encryption(options)?;

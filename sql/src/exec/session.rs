@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::{Zone, parse_interval};
-use holdfast_types::Timestamp;
+use holdfast_client::Zone;
+use holdfast_types::{Timestamp, parse_interval};
 
 use crate::error::{SqlError, state};
 use crate::query::EvalContext;

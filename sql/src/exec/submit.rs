@@ -70,7 +70,7 @@ impl Execution<'_> {
             execution_locality: self.execution_locality(options)?,
             start_chain: self.option_bool(options, "start_chain")?,
             encryption: self.encryption(options)?,
-            options: self.job_options(options, v1::JobOptions::default())?,
+            options: self.job_options(options)?,
         })
     }
 
@@ -188,7 +188,7 @@ impl Execution<'_> {
                 .filter(|member| !member.is_empty())
                 .map(str::to_owned)
                 .collect(),
-            options: self.job_options(options, v1::JobOptions::default())?,
+            options: self.job_options(options)?,
             new_name_if_exists: options.has("new_name_if_exists"),
             last_state: false,
         })

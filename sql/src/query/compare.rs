@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use holdfast_client::parse_interval;
+use holdfast_types::parse_interval;
 
 use super::scalar::EvalContext;
 use crate::error::{SqlError, state};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::parse_interval;
+use holdfast_types::parse_interval;
 
 use crate::exec;
 

@@ -579,7 +579,7 @@ proptest! {
 
 #[test]
 fn the_tables_of_options_hold_each_name_once() {
-    for table in options::ALL {
+    for table in options::all() {
         let mut names: Vec<&str> = table.options.iter().map(|option| option.name).collect();
         names.extend(table.aliases.iter().map(|(from, _)| *from));
         names.extend(table.refused.iter().map(|refused| refused.name));

@@ -1,6 +1,8 @@
 //! Options: `WITH a, b = 'x'`. One table for each statement says which there are, what they take, and in which order they are printed.
 
+use holdfast_types::{JobKind, JobOption, ValueKind};
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use super::expression::Str;
 
@@ -24,7 +26,7 @@ pub(crate) enum OptionKind {
 }
 
 /// One option.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OptionSpec {
     /// Its words, as they are printed.
     pub(crate) name: &'static str,
@@ -96,6 +98,12 @@ impl Options {
         self.given.get(&place?)
     }
 
+    /// Sets an option of the table.
+    pub(crate) fn set(&mut self, name: &str, value: OptionValue) {
+        let place = self.table.options.iter().position(|o| o.name == name);
+        self.given.extend(place.map(|place| (place, value)));
+    }
+
     /// Whether a flag or switch is there.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
@@ -111,6 +119,16 @@ impl Options {
 
 const fn option(name: &'static str, kind: OptionKind) -> OptionSpec {
     OptionSpec { name, kind }
+}
+
+/// A statement's own options, followed by those of its kind of job. Called once per table.
+fn with_job_options(job: JobKind, own: &[OptionSpec]) -> &'static [OptionSpec] {
+    let shared = JobOption::of(job).map(|shared| match shared.kind() {
+        ValueKind::Bool { .. } => option(shared.name, Bool),
+        ValueKind::Patterns => option(shared.name, Texts),
+        ValueKind::Duration => option(shared.name, Text),
+    });
+    own.iter().copied().chain(shared).collect::<Vec<_>>().leak()
 }
 
 use OptionKind::{Bool, Flag, Secret, Switch, Text, Texts, Uris};
@@ -129,23 +147,20 @@ const NO_SECONDARY_TENANTS: NoOption = NoOption {
 };
 
 /// Of BACKUP and CREATE SCHEDULE FOR BACKUP.
-pub(crate) static BACKUP: OptionTable = OptionTable {
-    options: &[
-        option("revision_history", Bool),
-        option("encryption_passphrase", Secret),
-        option("detached", Switch),
-        option("kms", Uris),
-        option("execution locality", Text),
-        option("strict storage locality", Flag),
-        option("updates_cluster_monitoring_metrics", Bool),
-        option("start_chain", Bool),
-        option("strict", Bool),
-        option("exclude_databases", Texts),
-        option("exclude_schemas", Texts),
-        option("exclude_tables", Texts),
-        option("globals", Bool),
-        option("give_up_after", Text),
-    ],
+pub(crate) static BACKUP: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
+    options: with_job_options(
+        JobKind::Backup,
+        &[
+            option("revision_history", Bool),
+            option("encryption_passphrase", Secret),
+            option("detached", Switch),
+            option("kms", Uris),
+            option("execution locality", Text),
+            option("strict storage locality", Flag),
+            option("updates_cluster_monitoring_metrics", Bool),
+            option("start_chain", Bool),
+        ],
+    ),
     aliases: &[("coordinator_locality", "execution locality")],
     refused: &[
         NO_LOCATION,
@@ -156,41 +171,37 @@ pub(crate) static BACKUP: OptionTable = OptionTable {
             why: "option revision stream is not offered: use revision_history",
         },
     ],
-};
+});
 
 /// Of RESTORE.
-pub(crate) static RESTORE: OptionTable = OptionTable {
-    options: &[
-        option("encryption_passphrase", Secret),
-        option("kms", Uris),
-        option("into_db", Text),
-        option("into_schema", Text),
-        option("skip_missing_foreign_keys", Flag),
-        option("skip_missing_sequence_owners", Flag),
-        option("skip_missing_sequences", Flag),
-        option("skip_missing_views", Flag),
-        option("skip_missing_udfs", Flag),
-        option("skip_missing_roles", Flag),
-        option("detached", Switch),
-        option("skip_localities_check", Flag),
-        option("new_db_name", Text),
-        option("new_name_if_exists", Flag),
-        option("schema_only", Flag),
-        option("verify_backup_table_data", Flag),
-        option("unsafe_restore_incompatible_version", Flag),
-        option("execution locality", Text),
-        option("remove_regions", Flag),
-        option("grants", Bool),
-        option("owners", Bool),
-        option("members", Text),
-        option("strict", Bool),
-        option("exclude_databases", Texts),
-        option("exclude_schemas", Texts),
-        option("exclude_tables", Texts),
-        option("globals", Bool),
-        option("globals_only", Flag),
-        option("give_up_after", Text),
-    ],
+pub(crate) static RESTORE: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
+    options: with_job_options(
+        JobKind::Restore,
+        &[
+            option("encryption_passphrase", Secret),
+            option("kms", Uris),
+            option("into_db", Text),
+            option("into_schema", Text),
+            option("skip_missing_foreign_keys", Flag),
+            option("skip_missing_sequence_owners", Flag),
+            option("skip_missing_sequences", Flag),
+            option("skip_missing_views", Flag),
+            option("skip_missing_udfs", Flag),
+            option("skip_missing_roles", Flag),
+            option("detached", Switch),
+            option("skip_localities_check", Flag),
+            option("new_db_name", Text),
+            option("new_name_if_exists", Flag),
+            option("schema_only", Flag),
+            option("verify_backup_table_data", Flag),
+            option("unsafe_restore_incompatible_version", Flag),
+            option("execution locality", Text),
+            option("remove_regions", Flag),
+            option("grants", Bool),
+            option("owners", Bool),
+            option("members", Text),
+        ],
+    ),
     aliases: &[
         ("coordinator_locality", "execution locality"),
         ("strip_localities", "remove_regions"),
@@ -220,7 +231,7 @@ pub(crate) static RESTORE: OptionTable = OptionTable {
             why: "option debug_pause_on was removed: PAUSE JOB pauses a job",
         },
     ],
-};
+});
 
 /// Of SHOW BACKUP.
 pub(crate) static SHOW_BACKUP: OptionTable = OptionTable {
@@ -315,14 +326,16 @@ pub(crate) static MEMBER: OptionTable = OptionTable {
 
 /// Every table, for tests.
 #[cfg(test)]
-pub(crate) static ALL: [&OptionTable; 9] = [
-    &BACKUP,
-    &RESTORE,
-    &SHOW_BACKUP,
-    &VERIFY,
-    &COMPACT,
-    &EXPIRE,
-    &SHOW_JOBS,
-    &CHECK_CONNECTION,
-    &MEMBER,
-];
+pub(crate) fn all() -> [&'static OptionTable; 9] {
+    [
+        &BACKUP,
+        &RESTORE,
+        &SHOW_BACKUP,
+        &VERIFY,
+        &COMPACT,
+        &EXPIRE,
+        &SHOW_JOBS,
+        &CHECK_CONNECTION,
+        &MEMBER,
+    ]
+}

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use holdfast_client::{ControlApi, v1};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Globals};
 use std::collections::BTreeSet;
 use std::io::{BufRead, Write, stderr, stdin};
 
@@ -102,7 +102,7 @@ impl RestoreInvocation {
     ) -> Result<Self, Fault> {
         let target = &self.arguments.target;
         let only = match (target.database.len(), target.table.len()) {
-            (0, 0) if self.arguments.globals_only => None,
+            (0, 0) if self.arguments.options.parsed.globals == Globals::Only => None,
             (0, 0) => self.choose(context, api).await?,
             (0, _) => {
                 self.complete_tables(context, api).await?;

@@ -1,6 +1,5 @@
 //! Time spans as people write them.
 
-use holdfast_types::{ErrorCode, Fault};
 use jiff::{Span, SpanRelativeTo};
 
 /// Reads a time span, in microseconds: `-10s`, `1h30m`, `2 days 3 hours`, `10 minutes ago`, `-00:00:10`, `PT10S`. A day has 24 hours; months and years
@@ -19,21 +18,6 @@ pub fn parse_interval(text: &str) -> Option<i64> {
     };
     let duration = span.ok()?.to_duration(SpanRelativeTo::days_are_24_hours());
     i64::try_from(duration.ok()?.as_micros()).ok()
-}
-
-/// Reads for how long a job waits for somebody who is away, in milliseconds.
-///
-/// # Errors
-/// `InvalidArgument` for what is no length of time.
-pub fn give_up_after(text: &str) -> Result<u64, Fault> {
-    let micros = parse_interval(text).and_then(|micros| u64::try_from(micros).ok());
-    micros.map(|micros| micros / 1000).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("\"{}\" is no length of time", text.escape_debug()),
-        )
-        .hint("write it as 90min, 2h or 3 days")
-    })
 }
 
 /// `-01:30:00.5`
@@ -66,7 +50,6 @@ fn parse_clock(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::Millis;
 
     #[test]
     fn time_spans_are_read_in_every_usual_form() {
@@ -96,18 +79,6 @@ mod tests {
             "99999999999999999:00",
         ] {
             assert_eq!(parse_interval(text), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn how_long_a_job_waits_is_read_as_it_is_shown() {
-        for millis in [0, 1_500, 30_000, 5_400_000, 7_200_000, 259_200_000] {
-            let shown = Millis(millis).in_words();
-            assert_eq!(give_up_after(&shown), Ok(millis), "{shown}");
-        }
-        for wrong in ["", "-2h", "soon"] {
-            let fault = give_up_after(wrong).expect_err(wrong);
-            assert_eq!(fault.code, ErrorCode::InvalidArgument);
         }
     }
 }

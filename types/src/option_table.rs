@@ -1,0 +1,286 @@
+//! The table of job options. Flags, SQL, gRPC and the manual all derive from it.
+//!
+//! Outside [`JobOptions`], an option is a name and its values as text.
+
+use crate::error::{ErrorCode, Fault};
+use crate::interval::parse_interval;
+use crate::job::JobKind::{self, Backup, Restore};
+use crate::job_options::{Globals, JobOptions};
+use crate::source::SourceKind;
+use crate::units::Millis;
+
+/// The definition of one option of backups and restores.
+#[derive(Debug)]
+pub struct JobOption {
+    /// The name in SQL and gRPC.
+    pub name: &'static str,
+    /// The command-line flag, without dashes.
+    pub flag: &'static str,
+    /// The letter that `pg_dump` has for the same flag.
+    pub short: Option<char>,
+    /// The jobs that accept it. Schedules accept the options of backups.
+    pub jobs: &'static [JobKind],
+    /// The only kind of source that supports it, or `None` if all do.
+    pub source: Option<SourceKind>,
+    /// One line for `--help` and the manual.
+    pub help: &'static str,
+    field: Field,
+}
+
+impl JobOption {
+    /// All options, in the order in which they are printed.
+    pub const ALL: &[Self] = &[
+        Self {
+            name: "strict",
+            flag: "strict",
+            short: None,
+            jobs: &[Backup, Restore],
+            source: None,
+            help: "Fail at the first object that cannot be backed up or restored",
+            field: Field::Switch(|options| &mut options.strict),
+        },
+        Self {
+            name: "exclude_databases",
+            flag: "exclude-database",
+            short: None,
+            jobs: &[Backup, Restore],
+            source: Some(SourceKind::Postgres),
+            help: "PostgreSQL: skip databases that match a pattern, as in pg_dump",
+            field: Field::Patterns(|options| &mut options.exclude.databases),
+        },
+        Self {
+            name: "exclude_schemas",
+            flag: "exclude-schema",
+            short: Some('N'),
+            jobs: &[Backup, Restore],
+            source: Some(SourceKind::Postgres),
+            help: "PostgreSQL: skip schemas that match SCHEMA or DATABASE.SCHEMA",
+            field: Field::Patterns(|options| &mut options.exclude.schemas),
+        },
+        Self {
+            name: "exclude_tables",
+            flag: "exclude-table",
+            short: Some('T'),
+            jobs: &[Backup, Restore],
+            source: Some(SourceKind::Postgres),
+            help: "PostgreSQL: skip tables that match TABLE, SCHEMA.TABLE or DATABASE.SCHEMA.TABLE",
+            field: Field::Patterns(|options| &mut options.exclude.tables),
+        },
+        Self {
+            name: "globals",
+            flag: "no-globals",
+            short: None,
+            jobs: &[Backup, Restore],
+            source: Some(SourceKind::Postgres),
+            help: "PostgreSQL: skip roles, memberships and tablespaces",
+            field: Field::Globals(Globals::Without),
+        },
+        Self {
+            name: "globals_only",
+            flag: "globals-only",
+            short: None,
+            jobs: &[Restore],
+            source: Some(SourceKind::Postgres),
+            help: "PostgreSQL: restore only roles, memberships and tablespaces",
+            field: Field::Globals(Globals::Only),
+        },
+        Self {
+            name: "give_up_after",
+            flag: "give-up-after",
+            short: None,
+            jobs: &[Backup, Restore],
+            source: None,
+            help: "Fail after waiting this long (90min, 2h) for a member, store or worker",
+            field: Field::Duration(|options| &mut options.give_up_after),
+        },
+    ];
+}
+
+/// The kind of value that an option takes. Except for `Bool`, an empty value restores the default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ValueKind {
+    /// `true` or `false`.
+    Bool {
+        /// The value if the option is absent. The flag selects the opposite.
+        default: bool,
+    },
+    /// Any number of name patterns.
+    Patterns,
+    /// A length of time, such as `2h`.
+    Duration,
+}
+
+/// Where [`JobOptions`] holds an option.
+#[derive(Debug, Clone, Copy)]
+enum Field {
+    Switch(fn(&mut JobOptions) -> &mut bool),
+    /// A switch that selects this value of [`JobOptions::globals`].
+    Globals(Globals),
+    Patterns(fn(&mut JobOptions) -> &mut Vec<String>),
+    Duration(fn(&mut JobOptions) -> &mut Option<Millis>),
+}
+
+impl JobOption {
+    /// The options that a kind of job accepts.
+    pub fn of(job: JobKind) -> impl Iterator<Item = &'static Self> {
+        Self::ALL.iter().filter(move |it| it.jobs.contains(&job))
+    }
+
+    /// The option with this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<&'static Self> {
+        Self::ALL.iter().find(|option| option.name == name)
+    }
+
+    /// The kind of its value.
+    #[must_use]
+    pub fn kind(&self) -> ValueKind {
+        match self.field {
+            Field::Switch(_) | Field::Globals(_) => ValueKind::Bool {
+                default: matches!(self.field, Field::Globals(Globals::Without)),
+            },
+            Field::Patterns(_) => ValueKind::Patterns,
+            Field::Duration(_) => ValueKind::Duration,
+        }
+    }
+
+    /// Whether it narrows what a job covers.
+    #[must_use]
+    pub fn is_filter(&self) -> bool {
+        matches!(self.field, Field::Globals(_) | Field::Patterns(_))
+    }
+
+    /// The value of a `Bool` option that is not its default.
+    fn switched(&self) -> String {
+        (self.kind() == ValueKind::Bool { default: false }).to_string()
+    }
+
+    /// Moves its values out of `options`. There are none if it has its default.
+    fn take(&self, options: &mut JobOptions) -> Vec<String> {
+        Vec::from_iter(match self.field {
+            Field::Switch(field) => field(options).then(|| self.switched()),
+            Field::Globals(scope) => (options.globals == scope).then(|| self.switched()),
+            Field::Patterns(field) => return std::mem::take(field(options)),
+            Field::Duration(field) => field(options).map(Millis::in_words),
+        })
+    }
+
+    fn set(&self, options: &mut JobOptions, values: &[String]) -> Result<(), Fault> {
+        let single = || match values {
+            [] => Ok(""),
+            [value] => Ok(value.as_str()),
+            _ => Err(invalid("it takes only one value")),
+        };
+        let is_switched = || match single()? {
+            value @ ("true" | "false") => Ok(value == self.switched()),
+            _ => Err(invalid("the value must be true or false")),
+        };
+        match self.field {
+            Field::Switch(field) => *field(options) = is_switched()?,
+            Field::Globals(scope) => match (is_switched()?, options.globals) {
+                (true, Globals::AsTarget) => options.globals = scope,
+                (true, other) if other != scope => {
+                    let both = invalid("cannot have both globals_only and globals = false");
+                    return Err(both.hint("leave one of them out"));
+                }
+                (false, same) if same == scope => options.globals = Globals::AsTarget,
+                _ => {}
+            },
+            Field::Patterns(field) => {
+                *field(options) = values.iter().filter(|it| !it.is_empty()).cloned().collect();
+                options.exclude.read()?;
+            }
+            Field::Duration(field) => *field(options) = duration(single()?)?,
+        }
+        Ok(())
+    }
+
+    /// The option as SQL writes it.
+    fn sql(&self, values: &[String]) -> String {
+        let quoted = values
+            .iter()
+            .map(|it| format!("'{}'", it.replace('\'', "''")));
+        let (name, quoted) = (self.name, quoted.collect::<Vec<_>>().join(", "));
+        match self.kind() {
+            ValueKind::Bool { default: false } => name.to_owned(),
+            ValueKind::Bool { default: true } => format!("{name} = false"),
+            ValueKind::Patterns => format!("{name} = ({quoted})"),
+            ValueKind::Duration => format!("{name} = {quoted}"),
+        }
+    }
+}
+
+impl JobOptions {
+    /// The options that differ from their defaults, with their values.
+    pub fn values(&self) -> impl Iterator<Item = (&'static JobOption, Vec<String>)> + use<> {
+        let mut copy = self.clone();
+        let all = JobOption::ALL
+            .iter()
+            .map(move |it| (it, it.take(&mut copy)));
+        all.filter(|(_, values)| !values.is_empty())
+    }
+
+    /// Replaces the values of one option.
+    ///
+    /// # Errors
+    /// `Unsupported` for an unknown name, `InvalidArgument` for an illegal value.
+    pub fn set(&mut self, name: &str, values: &[String]) -> Result<(), Fault> {
+        let option = JobOption::named(name).ok_or_else(|| {
+            let message = format!("there is no option \"{}\"", name.escape_debug());
+            Fault::new(ErrorCode::Unsupported, message)
+                .hint("check its spelling, or upgrade the cluster")
+        })?;
+        let result = option.set(self, values);
+        result.map_err(|fault| fault.context(format_args!("option {name}")))
+    }
+
+    /// Checks that a job and its source support every option. No option is ever ignored.
+    ///
+    /// # Errors
+    /// `Unsupported`, for the first option that does not apply.
+    pub fn check(&self, job: JobKind, source: SourceKind) -> Result<(), Fault> {
+        for (option, values) in self.values() {
+            let (context, hint) = if !option.jobs.contains(&job) {
+                (format!("in a {job} job"), "leave the option out")
+            } else if option.source.is_some_and(|only| only != source) {
+                let hint = "leave the option out; to select databases or tables, name them";
+                (format!("with a source of kind {source}"), hint)
+            } else {
+                continue;
+            };
+            let message = format!("cannot use {} {context}", option.sql(&values));
+            return Err(Fault::new(ErrorCode::Unsupported, message).hint(hint));
+        }
+        Ok(())
+    }
+
+    /// The options that differ from their defaults, as SQL writes them.
+    #[must_use]
+    pub fn given(&self) -> Vec<String> {
+        let given = self.values().map(|(option, values)| option.sql(&values));
+        // The coordinator chooses the ending, so it has no row in the table.
+        let renames = self
+            .name_ending
+            .as_ref()
+            .map(|_| "new_name_if_exists".to_owned());
+        given.chain(renames).collect()
+    }
+}
+
+fn invalid(message: impl Into<String>) -> Fault {
+    Fault::new(ErrorCode::InvalidArgument, message)
+}
+
+fn duration(text: &str) -> Result<Option<Millis>, Fault> {
+    match parse_interval(text).and_then(|micros| u64::try_from(micros).ok()) {
+        Some(micros) => Ok(Some(Millis(micros / 1000))),
+        None if text.is_empty() => Ok(None),
+        None => {
+            let message = format!("\"{}\" is not a length of time", text.escape_debug());
+            Err(invalid(message).hint("write it as 90min, 2h or 3 days"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
