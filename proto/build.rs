@@ -5,6 +5,9 @@
     reason = "a build script runs where there is no Env"
 )]
 
+#[path = "build/redact.rs"]
+mod redact;
+
 use std::error::Error;
 use std::path::PathBuf;
 
@@ -19,31 +22,19 @@ fn main() -> Result<(), Box<dyn Error>> {
     for file in &files {
         println!("cargo::rerun-if-changed={}", file.display());
     }
-    let descriptors = protox::compile(&files, [&root])?;
-    let encoded = prost::Message::encode_to_vec(&descriptors);
-    let out = PathBuf::from(std::env::var("OUT_DIR")?).join("descriptors.bin");
-    std::fs::write(out, encoded)?;
-    tonic_prost_build::configure()
-        .bytes(".")
-        // They hold passwords, or URIs with secrets: `secrets.rs` has their `Debug`.
-        .skip_debug([
-            "holdfast.v1.Member",
-            "holdfast.v1.EncryptionKeys",
-            "holdfast.v1.SubmitBackupRequest",
-            "holdfast.v1.SubmitRestoreRequest",
-            "holdfast.v1.SubmitVerifyRequest",
-            "holdfast.v1.ExpireBackupsRequest",
-            "holdfast.v1.ListBackupsRequest",
-            "holdfast.v1.ShowBackupRequest",
-            "holdfast.v1.PutConnectionRequest",
-            "holdfast.v1.PutUserRequest",
-            "holdfast.v1.CheckConnectionRequest",
-            "holdfast.v1.CheckResidencyRequest",
-            "holdfast.v1.CreateScheduleRequest",
-            "holdfast.v1.AlterScheduleRequest",
-            "holdfast.v1.ShowKeysRequest",
-            "holdfast.v1.ChangeKeysRequest",
-        ])
-        .compile_fds(descriptors)?;
+    let mut compiler = protox::Compiler::new([&root])?;
+    compiler.include_source_info(true).include_imports(true);
+    compiler.open_files(&files)?;
+    let pool = compiler.descriptor_pool();
+    let out = PathBuf::from(std::env::var("OUT_DIR")?);
+    std::fs::write(
+        out.join("descriptors.bin"),
+        compiler.encode_file_descriptor_set(),
+    )?;
+
+    let builder = tonic_prost_build::configure().bytes(".");
+    let (builder, debug) = redact::configure(builder, &pool)?;
+    std::fs::write(out.join("redacted.rs"), debug)?;
+    builder.compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

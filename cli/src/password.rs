@@ -1,7 +1,6 @@
 //! Passwords: of a new user, from where it was said to be, and of a role, from the terminal.
 
-use holdfast_postgres::dsn::Secret;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 
 use crate::context::Context;
 use crate::text_file::read_line;

@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use holdfast_collection::CollectionStore;
 use holdfast_format::{DataKey, Envelope, KeyInfo};
-use holdfast_keys::{KeyRing, Secret};
+use holdfast_keys::KeyRing;
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
-use holdfast_types::{ChainKey, ErrorCode, Fault, LayerPath, ScheduleKeys, full_subdir};
+use holdfast_types::{ChainKey, ErrorCode, Fault, LayerPath, ScheduleKeys, Secret, full_subdir};
 use prost::Message;
 use std::time::Duration;
 use zeroize::Zeroizing;

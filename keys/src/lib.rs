@@ -13,11 +13,9 @@
 mod kms;
 mod passphrase;
 mod ring;
-mod secret;
 mod service;
 mod spellings;
 
 pub use kms::KmsUri;
 pub use ring::KeyRing;
-pub use secret::Secret;
 pub use service::KeyService;

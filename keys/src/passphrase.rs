@@ -5,11 +5,9 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::pbkdf2::{self, PBKDF2_HMAC_SHA256};
 use bytes::Bytes;
 use holdfast_format::{DataKey, Kdf, KeyWrap, WrapKind};
-use holdfast_types::{ErrorCode, Fault, KeyId};
+use holdfast_types::{ErrorCode, Fault, KeyId, Secret};
 use std::num::NonZeroU32;
 use zeroize::Zeroizing;
-
-use crate::secret::Secret;
 
 /// How a passphrase is named where keys are listed.
 pub(crate) const LABEL: &str = "passphrase";

@@ -1,10 +1,9 @@
 //! The keys that a user gave with a request.
 
 use holdfast_format::Kdf;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 
 use crate::kms::KmsUri;
-use crate::secret::Secret;
 
 /// The longest passphrase, in bytes.
 const MAX_PASSPHRASE: usize = 4096;

@@ -2,7 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_format::{DataKey, Kdf, KeyInfo, KeyWrap, WrapKind};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use object_store::client::HttpClient;
 use std::fmt;
 use tokio::sync::Semaphore;
@@ -11,7 +11,6 @@ use zeroize::Zeroizing;
 use crate::kms::{KmsEnvironment, KmsUri, UnwrapOutcome};
 use crate::passphrase;
 use crate::ring::KeyRing;
-use crate::secret::Secret;
 use crate::spellings::{normalised, spellings};
 
 /// Passphrases that are worked on at once: each takes 64 MiB, and some 0.2 s of a core.

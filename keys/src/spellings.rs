@@ -1,10 +1,9 @@
 //! One passphrase as different machines save it. `ö` is one character on Linux and two on macOS, Windows puts a byte-order mark before a text, and nobody
 //! sees a blank at the end of a line.
 
+use holdfast_types::Secret;
 use std::iter;
 use unicode_normalization::UnicodeNormalization;
-
-use crate::secret::Secret;
 
 /// The byte-order mark that some editors put before a text.
 const MARK: char = '\u{feff}';

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use holdfast_env::Env;
 use holdfast_format::{Envelope, KeyInfo, Manifest};
-use holdfast_keys::{KeyRing, KeyService, Secret};
-use holdfast_types::Digest;
+use holdfast_keys::{KeyRing, KeyService};
+use holdfast_types::{Digest, Secret};
 
 const KEYS: &[u8] = include_bytes!("../../tests/compat/encryption-v1/keys.hfk");
 const MANIFEST: &[u8] = include_bytes!("../../tests/compat/encryption-v1/MANIFEST");

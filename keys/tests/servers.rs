@@ -2,9 +2,9 @@
 
 use holdfast_env::Env;
 use holdfast_format::{DataKey, KeyInfo};
-use holdfast_keys::{KeyRing, KeyService, Secret};
+use holdfast_keys::{KeyRing, KeyService};
 use holdfast_keys_testing::{Bao, Ministack};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 
 const FULL: &str = "2026/11/23-190800.50";
 

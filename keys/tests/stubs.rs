@@ -6,8 +6,8 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use holdfast_env::Env;
 use holdfast_format::{DataKey, KeyInfo, WrapKind};
-use holdfast_keys::{KeyRing, KeyService, Secret};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_keys::{KeyRing, KeyService};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };

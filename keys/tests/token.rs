@@ -8,9 +8,9 @@ use cryptoki::object::Attribute;
 use cryptoki::session::UserType;
 use cryptoki::types::AuthPin;
 use holdfast_env::Env;
-use holdfast_keys::{KeyRing, KeyService, Secret};
+use holdfast_keys::{KeyRing, KeyService};
 use holdfast_keys_testing::SoftToken;
-use holdfast_types::ErrorCode;
+use holdfast_types::{ErrorCode, Secret};
 use std::process::Command;
 
 const FULL: &str = "2026/11/23-190800.50";

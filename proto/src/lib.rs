@@ -3,7 +3,8 @@
 
 mod convert;
 mod fault;
-mod secrets;
+#[cfg(test)]
+mod redaction_tests;
 mod transport;
 
 pub use convert::{
@@ -25,6 +26,7 @@ pub use transport::{ChannelOptions, IncomingSocket, channel, incoming};
 )]
 pub mod v1 {
     tonic::include_proto!("holdfast.v1");
+    include!(concat!(env!("OUT_DIR"), "/redacted.rs"));
 }
 
 /// The descriptors of every protocol file, for the reflection service.

@@ -31,6 +31,7 @@ mod row_sum;
 mod schedule;
 mod schedule_keys;
 mod seal;
+mod secret;
 mod settled;
 mod source;
 mod source_kind;
@@ -73,6 +74,7 @@ pub use schedule::{
 };
 pub use schedule_keys::{FormerKeys, ScheduleKeys};
 pub use seal::SealedBytes;
+pub use secret::Secret;
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};
 pub use source::{
     DatabaseName, MemberLimits, MemberRecord, Relation, SourceRecord, TableName, Target,

@@ -1,8 +1,8 @@
 //! Members on the command line.
 
 use holdfast_client::v1;
-use holdfast_postgres::dsn::{Secret, connection_string};
-use holdfast_types::{ErrorCode, Fault, Locality, MemberName};
+use holdfast_postgres::dsn::connection_string;
+use holdfast_types::{ErrorCode, Fault, Locality, MemberName, Secret};
 use std::fmt;
 
 use crate::server_address::{Environment, ServerAddress, ServerList, is_server_address, resolve};

@@ -3,10 +3,9 @@
 use holdfast_env::Env;
 use holdfast_mvcc::MvccFactory;
 use holdfast_node::ClusterKey;
-use holdfast_postgres::dsn::Secret;
 use holdfast_postgres::factory::PostgresFactory;
 use holdfast_source::{LoggedSource, Source, SourceFactory};
-use holdfast_types::{ErrorCode, Fault, MemberRecord, SourceKind};
+use holdfast_types::{ErrorCode, Fault, MemberRecord, Secret, SourceKind};
 use std::sync::Arc;
 
 /// Makes clients of members of every kind.

@@ -1,6 +1,6 @@
 //! The password file: `HOST:PORT:DATABASE:ROLE:PASSWORD`, a line each.
 
-use holdfast_postgres::dsn::Secret;
+use holdfast_types::Secret;
 use std::os::unix::fs::PermissionsExt;
 
 use super::environment::Environment;

@@ -4,21 +4,20 @@ use holdfast_client::Credential;
 use holdfast_ledger::{Action, Outcome};
 use holdfast_node::verifier_of;
 use holdfast_proto::v1;
-use holdfast_types::{Fault, UserName, UserRecord};
-use zeroize::Zeroizing;
+use holdfast_types::{Fault, Secret, UserName, UserRecord};
 
 use crate::core::Core;
 use crate::replica::unexpected;
 
 /// Makes a user, or gives one another password.
 pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
-    let password = Zeroizing::new(request.password);
+    let password = Secret::new(request.password);
     let name: UserName = request.name.parse()?;
     let entropy = core.env.entropy.clone();
     // Hashing takes milliseconds by design.
     let hashing = core
         .env
-        .blocking(move || verifier_of(&password, entropy.as_ref()));
+        .blocking(move || verifier_of(password.expose(), entropy.as_ref()));
     let verifier = hashing.await?;
     let now = core.env.clock.now();
     let record = UserRecord {

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
-use holdfast_types::{AwsRole, ErrorCode, Fault, aws_domain};
+use holdfast_types::{AwsRole, ErrorCode, Fault, Secret, aws_domain};
 use http::Method;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{HttpRequest, StaticCredentialProvider};
@@ -21,7 +21,6 @@ use super::exchange::{
 use super::sts::{assume, read_roles};
 use super::uri::{Parameters, invalid};
 use super::{Kms, UnwrapOutcome};
-use crate::secret::Secret;
 
 /// What the machine's own credentials may take to be had.
 const CREDENTIALS_WITHIN: Duration = Duration::from_secs(10);

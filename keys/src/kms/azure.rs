@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -15,7 +15,6 @@ use super::error_tables::{AZURE_LOGIN, AZURE_MACHINE, AZURE_VAULT, ErrorClass};
 use super::exchange::{KmsClient, KmsEnvironment, KmsResponse, form, refused, request};
 use super::uri::{Parameters, invalid};
 use super::{Kms, UnwrapOutcome};
-use crate::secret::Secret;
 
 const ALGORITHM: &str = "RSA-OAEP-256";
 const API: &str = "api-version=7.4";

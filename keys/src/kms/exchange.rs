@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpRequest, HttpRequestBody, HttpResponse, ReqwestConnector,
@@ -17,7 +17,6 @@ use url::form_urlencoded::Serializer;
 use zeroize::Zeroizing;
 
 use super::error_tables::{ErrorClass, ErrorTable};
-use crate::secret::Secret;
 
 /// How often a service is asked while it does not answer.
 const ATTEMPTS: u32 = 3;

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use object_store::client::StaticCredentialProvider;
 use object_store::gcp::{GcpCredential, GcpCredentialProvider, GoogleCloudStorageBuilder};
@@ -19,7 +19,6 @@ use super::exchange::{
 };
 use super::uri::{Parameters, invalid};
 use super::{Kms, UnwrapOutcome};
-use crate::secret::Secret;
 
 const HOST: &str = "https://cloudkms.googleapis.com";
 const CREDENTIALS_WITHIN: Duration = Duration::from_secs(10);

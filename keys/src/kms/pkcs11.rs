@@ -12,7 +12,7 @@ use cryptoki::object::{Attribute, KeyType, ObjectClass};
 use cryptoki::session::{Session, UserType};
 use cryptoki::types::AuthPin;
 use holdfast_env::{Env, without_mark};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +21,6 @@ use zeroize::Zeroizing;
 
 use super::uri::invalid;
 use super::{Kms, UnwrapOutcome};
-use crate::secret::Secret;
 
 const IV: usize = 12;
 const TAG_BITS: u64 = 128;

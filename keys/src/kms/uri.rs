@@ -2,7 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_format::WrapKind;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,6 @@ use url::Url;
 
 use super::exchange::KmsEnvironment;
 use super::{Kms, aws, azure, gcp, vault};
-use crate::secret::Secret;
 
 /// What stands where a secret was.
 const REDACTED: &str = "redacted";

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::{Env, without_mark};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -18,7 +18,6 @@ use super::exchange::{
 };
 use super::uri::{Parameters, invalid};
 use super::{Kms, UnwrapOutcome};
-use crate::secret::Secret;
 
 /// The mount of AppRole logins unless told otherwise.
 const APPROLE: &str = "approle";

@@ -3,11 +3,10 @@
 pub mod connection_string;
 pub mod keywords;
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
-use zeroize::Zeroizing;
 
 use connection_string::Settings;
 
@@ -16,30 +15,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// PostgreSQL's port.
 const DEFAULT_PORT: u16 = 5432;
-
-/// A secret: it is not shown and is wiped when dropped.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret(Zeroizing<String>);
-
-impl Secret {
-    /// Takes a secret.
-    #[must_use]
-    pub fn new(text: impl Into<String>) -> Self {
-        Self(Zeroizing::new(text.into()))
-    }
-
-    /// The secret itself, to be handed to the server and nobody else.
-    #[must_use]
-    pub fn expose(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
-    }
-}
 
 /// Where the server listens.
 #[derive(Debug, Clone, PartialEq, Eq)]

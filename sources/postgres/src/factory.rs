@@ -1,10 +1,10 @@
 //! Clients of members, made from their records.
 
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault, MemberLimits, MemberRecord};
+use holdfast_types::{ErrorCode, Fault, MemberLimits, MemberRecord, Secret};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::dsn::{Dsn, Secret};
+use crate::dsn::Dsn;
 use crate::member::{Limits, PostgresMember, ScratchDirs};
 
 /// Clients that are kept for the next task of the same member. The one that was not asked for longest is let go first; tasks that have it

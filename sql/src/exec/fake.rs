@@ -94,7 +94,7 @@ impl FakeCluster {
         self.note(("at", first, more));
     }
 
-    /// Members do not show their passwords and limits by themselves.
+    /// Members do not show their passwords by themselves.
     fn note_members(&self, members: &[v1::Member]) {
         for member in members {
             let mut asked = locked(&self.asked);

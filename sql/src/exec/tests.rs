@@ -104,7 +104,7 @@ async fn a_backup_is_asked_for_as_it_was_written() {
             &[
                 "source: \"bank\"",
                 "(\"at\", \"file:///x\", [])",
-                "layer: Some(Full)",
+                "layer: Some(Full(true))",
                 "as_of: \"\"",
                 "databases: []",
             ][..],
@@ -112,7 +112,7 @@ async fn a_backup_is_asked_for_as_it_was_written() {
         (
             "BACKUP TABLE app.t INTO LATEST IN 'u' WITH revision_history",
             &[
-                "layer: Some(AppendToLatest)",
+                "layer: Some(AppendToLatest(true))",
                 "tables: [\"app.t\"]",
                 "revision_history: true",
             ],

@@ -2,8 +2,9 @@
 
 use holdfast_env::Env;
 use holdfast_format::KeyInfo;
-use holdfast_keys::{KeyRing, KeyService, Secret};
+use holdfast_keys::{KeyRing, KeyService};
 use holdfast_tests::Cluster;
+use holdfast_types::Secret;
 use memchr::memmem;
 use std::path::{Path, PathBuf};
 

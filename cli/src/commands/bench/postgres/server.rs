@@ -127,7 +127,7 @@ impl Server {
 mod tests {
     use super::*;
     use crate::server_address::{ServerList, TestEnvironment, resolve};
-    use holdfast_postgres::dsn::Secret;
+    use holdfast_types::Secret;
 
     #[test]
     fn the_password_stands_in_no_address() {
