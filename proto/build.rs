@@ -5,6 +5,8 @@
     reason = "a build script runs where there is no Env"
 )]
 
+#[path = "build/json.rs"]
+mod json;
 #[path = "build/redact.rs"]
 mod redact;
 
@@ -33,6 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     )?;
 
     let builder = tonic_prost_build::configure().bytes(".");
+    let builder = json::configure(builder, &pool)?;
     let (builder, debug) = redact::configure(builder, &pool)?;
     std::fs::write(out.join("redacted.rs"), debug)?;
     builder.compile_fds(compiler.file_descriptor_set())?;

@@ -1,7 +1,7 @@
 //! What is printed, as data: the documents of `--json`, and their texts.
 //!
-//! Field names are those of `proto/holdfast/v1/control.proto`. Ids of jobs and holds are strings, because they exceed what many
-//! JSON readers take for an integer; what is empty in the protocol is null.
+//! Messages of `proto/holdfast/v1/control.proto` serialise themselves, by the rules in
+//! `proto/build/json.rs`. A view has fields of its own only where its document differs.
 
 mod backups;
 mod check;
@@ -10,6 +10,8 @@ mod connection;
 mod health;
 mod hold;
 mod job;
+#[cfg(test)]
+mod json_tests;
 mod keys;
 mod restored;
 mod schedule;
@@ -25,7 +27,7 @@ pub(crate) use cluster::{MembersView, SettingsView, StatusView, WorkersView};
 pub(crate) use connection::{CheckedStoresView, ConnectionsView, ResidencyView};
 pub(crate) use health::HealthView;
 pub(crate) use hold::{DroppedHoldView, HoldsView};
-pub(crate) use job::{ControlledView, JobView, JobsView, StepView, SubmittedView};
+pub(crate) use job::{ControlledView, JobView, JobsView, SubmittedView, step_text};
 pub(crate) use keys::KeysView;
 pub(crate) use schedule::{ControlledScheduleView, ScheduleView, SchedulesView};
 pub(crate) use source::{SourceView, SourcesView};
@@ -35,6 +37,14 @@ pub(crate) use user::UsersView;
 /// An empty text is no text.
 fn some(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
+}
+
+/// A number as text, or nothing for zero, which means "none" in the protocol.
+fn nonzero(number: u64) -> String {
+    match number {
+        0 => String::new(),
+        number => number.to_string(),
+    }
 }
 
 /// A position of the protocol as people read it: the time, where that is all of it.

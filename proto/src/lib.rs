@@ -3,6 +3,7 @@
 
 mod convert;
 mod fault;
+mod json;
 #[cfg(test)]
 mod redaction_tests;
 mod transport;

@@ -312,7 +312,7 @@ async fn tell_databases(context: &Context, opened: &OpenServer, arguments: &Back
 /// Tells of an accepted job: the result itself if nobody waits for it, otherwise a note.
 pub(super) fn announce(context: &Context, submitted: v1::SubmitJobResponse, detach: bool) {
     tell_notes(context, &submitted);
-    let view = crate::views::SubmittedView::from(submitted);
+    let view = crate::views::SubmittedView(submitted);
     if detach {
         context.output.result(&view, || view.text());
     } else {

@@ -111,7 +111,7 @@ async fn ask(
                 // This process knows neither the schedules nor the cluster that may keep a chain.
                 list.chains.iter_mut().for_each(|chain| chain.kept.clear());
             }
-            let view = ChainsView::from(list);
+            let view = ChainsView(list);
             context.output.result(&view, || match ids {
                 true => view.text_by_id(),
                 false => view.text(),
@@ -130,7 +130,7 @@ async fn ask(
                 subdir,
                 encryption: keys::given(context, &keys, None, false).await?,
             };
-            let view = ResidencyView::from(api.api().check_residency(request).await?);
+            let view = ResidencyView(api.api().check_residency(request).await?);
             context.output.result(&view, || view.text());
             Ok(match view.is_fine() {
                 true => Exit::Ok,

@@ -52,7 +52,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let mut found = named(&api, &schedule).await?;
             match (found.pop(), found.is_empty()) {
                 (Some(only), true) => {
-                    let view = ScheduleView::from(only);
+                    let view = ScheduleView(only);
                     context.output.result(&view, || view.text());
                 }
                 (last, _) => {

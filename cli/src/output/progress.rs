@@ -1,12 +1,12 @@
 //! A job's progress on stderr: a bar weighted by bytes on a terminal, otherwise a line whenever the state changes.
 
-use holdfast_client::v1::Job;
+use holdfast_client::v1::{Job, TaskStep};
 use holdfast_types::ByteCount;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
 
 use super::Output;
-use crate::views::StepView;
+use crate::views::step_text;
 
 /// Parts that the bar is divided into: fine enough for a wide terminal.
 const BAR_STEPS: u64 = 10_000;
@@ -86,10 +86,9 @@ pub(crate) fn state_text(job: &Job) -> String {
 }
 
 /// The first step that a task tells of, while no rows flow to be counted.
-fn step(job: &Job) -> Option<StepView> {
+fn step(job: &Job) -> Option<&TaskStep> {
     let mut running = job.members.iter().flat_map(|member| &member.running);
-    let step = running.find_map(|task| task.step.clone())?;
-    Some(StepView::from(step))
+    running.find_map(|task| task.step.as_ref())
 }
 
 fn moving_text(job: &Job) -> String {
@@ -106,7 +105,7 @@ fn moving_text(job: &Job) -> String {
         }
     }
     match step(job) {
-        Some(step) => format!("{text}  {}, {}", state_text(job), step.text()),
+        Some(step) => format!("{text}  {}, {}", state_text(job), step_text(step)),
         None => format!("{text}  {}", state_text(job)),
     }
 }
@@ -133,11 +132,11 @@ mod tests {
         );
         job.members = vec![v1::JobMember {
             running: vec![v1::RunningTask {
-                step: Some(v1::TaskStep {
+                step: Some(TaskStep {
                     phase: "indexes of database bank".into(),
                     done: 2,
                     total: 3,
-                    ..v1::TaskStep::default()
+                    ..TaskStep::default()
                 }),
                 ..v1::RunningTask::default()
             }],

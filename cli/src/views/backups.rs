@@ -5,79 +5,19 @@ use holdfast_types::ByteCount;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-use super::some;
 use crate::output::Table;
 
-/// A chain: a full and its incrementals.
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct ChainView {
-    subdir: String,
-    end: String,
-    layers: u32,
-    latest: bool,
-    encrypted: bool,
-    start: String,
-    expires: Option<String>,
-    kept: Option<String>,
-    /// Only if asked for.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    backups: Vec<BackupView>,
-}
-
-/// What one layer has added to a chain.
-#[derive(Debug, Clone, Serialize)]
-struct BackupView {
-    id: String,
-    end: String,
-    revision_start: Option<String>,
-}
-
-impl From<v1::Chain> for ChainView {
-    fn from(chain: v1::Chain) -> Self {
-        Self {
-            subdir: chain.subdir,
-            end: chain.end,
-            layers: chain.layers,
-            latest: chain.latest,
-            encrypted: chain.encrypted,
-            start: chain.start,
-            expires: some(chain.expires),
-            kept: some(chain.kept),
-            backups: (chain.backups.into_iter())
-                .map(|backup| BackupView {
-                    id: backup.id,
-                    end: backup.end,
-                    revision_start: some(backup.revision_start),
-                })
-                .collect(),
-        }
-    }
-}
-
-impl ChainView {
-    /// What becomes of it.
-    fn told(&self) -> String {
-        let kept = self.kept.clone().unwrap_or_default();
-        match &self.expires {
-            Some(expires) => format!("{kept}, until {expires}"),
-            None => kept,
-        }
+/// What becomes of a chain.
+fn retention_text(chain: &v1::Chain) -> String {
+    match chain.expires.as_str() {
+        "" => chain.kept.clone(),
+        expires => format!("{}, until {expires}", chain.kept),
     }
 }
 
 /// What a collection holds.
 #[derive(Debug, Serialize)]
-pub(crate) struct ChainsView {
-    chains: Vec<ChainView>,
-}
-
-impl From<v1::ListBackupsResponse> for ChainsView {
-    fn from(list: v1::ListBackupsResponse) -> Self {
-        Self {
-            chains: list.chains.into_iter().map(ChainView::from).collect(),
-        }
-    }
-}
+pub(crate) struct ChainsView(pub(crate) v1::ListBackupsResponse);
 
 impl ChainsView {
     pub(crate) fn text(&self) -> String {
@@ -90,7 +30,7 @@ impl ChainsView {
             "restorable from",
             "kept",
         ]);
-        for chain in &self.chains {
+        for chain in &self.0.chains {
             table.row([
                 chain.subdir.clone(),
                 chain.end.clone(),
@@ -98,7 +38,7 @@ impl ChainsView {
                 if chain.latest { "yes" } else { "" }.to_owned(),
                 if chain.encrypted { "yes" } else { "" }.to_owned(),
                 chain.start.clone(),
-                chain.told(),
+                retention_text(chain),
             ]);
         }
         told(&table)
@@ -107,7 +47,7 @@ impl ChainsView {
     /// The single backups, the newest first.
     pub(crate) fn text_by_id(&self) -> String {
         let mut table = Table::new(&["id", "end", "every instant since", "subdir"]);
-        let backups = self.chains.iter().flat_map(|chain| {
+        let backups = self.0.chains.iter().flat_map(|chain| {
             let backups = chain.backups.iter();
             backups.map(move |backup| (backup, &chain.subdir))
         });
@@ -117,7 +57,7 @@ impl ChainsView {
             table.row([
                 backup.id.clone(),
                 backup.end.clone(),
-                backup.revision_start.clone().unwrap_or_default(),
+                backup.revision_start.clone(),
                 subdir.clone(),
             ]);
         }
@@ -139,33 +79,15 @@ pub(crate) struct ExpiryView {
     /// The job that removes them; none if there is nothing to remove.
     job: Option<String>,
     dry_run: bool,
-    chains: Vec<ExpiringChainView>,
-}
-
-#[derive(Debug, Serialize)]
-struct ExpiringChainView {
-    subdir: String,
-    end: Option<String>,
-    layers: u32,
-    encrypted: bool,
-    expires: bool,
-    reason: Option<String>,
+    chains: Vec<v1::ExpiringChain>,
 }
 
 impl ExpiryView {
     pub(crate) fn new(answer: v1::ExpireBackupsResponse, dry_run: bool) -> Self {
-        let view = |chain: v1::ExpiringChain| ExpiringChainView {
-            subdir: chain.subdir,
-            end: some(chain.end),
-            layers: chain.layers,
-            encrypted: chain.encrypted,
-            expires: chain.expires,
-            reason: some(chain.reason),
-        };
         Self {
             job: (answer.job != 0).then(|| answer.job.to_string()),
             dry_run,
-            chains: answer.chains.into_iter().map(view).collect(),
+            chains: answer.chains,
         }
     }
 
@@ -174,10 +96,10 @@ impl ExpiryView {
         for chain in &self.chains {
             table.row([
                 chain.subdir.clone(),
-                chain.end.clone().unwrap_or_default(),
+                chain.end.clone(),
                 chain.layers.to_string(),
                 if chain.expires { "yes" } else { "" }.to_owned(),
-                chain.reason.clone().unwrap_or_default(),
+                chain.reason.clone(),
             ]);
         }
         let going = self.chains.iter().filter(|chain| chain.expires).count();
@@ -197,7 +119,7 @@ impl ExpiryView {
 #[derive(Debug, Serialize)]
 pub(crate) struct ShownChainView {
     subdir: String,
-    layers: Vec<LayerView>,
+    layers: Vec<v1::Layer>,
     restorable: Vec<String>,
     /// The same for each member's log, where it has one.
     restorable_log: BTreeMap<String, Vec<String>>,
@@ -205,37 +127,11 @@ pub(crate) struct ShownChainView {
     problems_left_out: u64,
 }
 
-#[derive(Debug, Serialize)]
-struct LayerView {
-    path: String,
-    backup_type: String,
-    start: Option<String>,
-    end: String,
-    revision_history: bool,
-    rows: u64,
-    size_bytes: u64,
-    file_bytes: u64,
-    objects: u64,
-    tables: Vec<LayerTableView>,
-    job: Option<String>,
-    source: String,
-    manifest_digest: String,
-}
-
-#[derive(Debug, Serialize)]
-struct LayerTableView {
-    member: String,
-    database: String,
-    table: String,
-    rows: u64,
-    size_bytes: u64,
-}
-
 impl From<v1::ShowBackupResponse> for ShownChainView {
     fn from(shown: v1::ShowBackupResponse) -> Self {
         Self {
             subdir: shown.subdir,
-            layers: shown.layers.into_iter().map(LayerView::from).collect(),
+            layers: shown.layers,
             restorable: shown.restorable,
             restorable_log: shown
                 .logs
@@ -244,36 +140,6 @@ impl From<v1::ShowBackupResponse> for ShownChainView {
                 .collect(),
             problems: shown.problems,
             problems_left_out: shown.problems_left_out,
-        }
-    }
-}
-
-impl From<v1::Layer> for LayerView {
-    fn from(layer: v1::Layer) -> Self {
-        Self {
-            path: layer.path,
-            backup_type: layer.backup_type,
-            start: some(layer.start),
-            end: layer.end,
-            revision_history: layer.revision_history,
-            rows: layer.rows,
-            size_bytes: layer.size_bytes,
-            file_bytes: layer.file_bytes,
-            objects: layer.objects,
-            tables: layer
-                .tables
-                .into_iter()
-                .map(|table| LayerTableView {
-                    member: table.member,
-                    database: table.database,
-                    table: table.table,
-                    rows: table.rows,
-                    size_bytes: table.size_bytes,
-                })
-                .collect(),
-            job: (layer.job != 0).then(|| layer.job.to_string()),
-            source: layer.source,
-            manifest_digest: layer.manifest_digest,
         }
     }
 }
@@ -307,7 +173,7 @@ impl ShownChainView {
         for layer in &self.layers {
             layers.row([
                 layer.backup_type.clone(),
-                layer.start.clone().unwrap_or_default(),
+                layer.start.clone(),
                 layer.end.clone(),
                 if layer.revision_history { "yes" } else { "" }.to_owned(),
                 layer.rows.to_string(),

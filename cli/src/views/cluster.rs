@@ -6,54 +6,20 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 
 use super::health::{ProblemView, ProtectionView};
-use super::hold::HoldView;
-use super::{sheet, some};
+use super::hold::holds_table;
+use super::{nonzero, sheet};
 use crate::output::Table;
 
-/// A coordinator.
-#[derive(Debug, Serialize)]
-pub(crate) struct CoordinatorView {
-    node: u64,
-    address: String,
-    voter: bool,
-    leader: bool,
-    matched_index: Option<u64>,
-    version: Option<String>,
-    /// When it last answered, if it does not answer now.
-    silent_since: Option<String>,
-    storage_full: bool,
-    catching_up: bool,
-}
-
-impl From<v1::Coordinator> for CoordinatorView {
-    fn from(coordinator: v1::Coordinator) -> Self {
-        let matched = coordinator.matched_index;
-        Self {
-            node: coordinator.node,
-            address: coordinator.address,
-            voter: coordinator.voter,
-            leader: coordinator.leader,
-            matched_index: (matched != 0).then_some(matched),
-            version: some(coordinator.version),
-            silent_since: some(coordinator.silent_since),
-            storage_full: coordinator.storage_full,
-            catching_up: coordinator.catching_up,
-        }
+fn coordinator_state(coordinator: &v1::Coordinator) -> String {
+    match coordinator.silent_since.as_str() {
+        "" if coordinator.catching_up => "catching up".to_owned(),
+        "" if coordinator.storage_full => "disk full".to_owned(),
+        "" => "up".to_owned(),
+        since => format!("silent since {since}"),
     }
 }
 
-impl CoordinatorView {
-    fn state(&self) -> String {
-        match &self.silent_since {
-            Some(since) => format!("silent since {since}"),
-            None if self.catching_up => "catching up".to_owned(),
-            None if self.storage_full => "disk full".to_owned(),
-            None => "up".to_owned(),
-        }
-    }
-}
-
-fn coordinators_table(coordinators: &[CoordinatorView]) -> Table {
+fn coordinators_table(coordinators: &[v1::Coordinator]) -> Table {
     let mut table = Table::new(&["coordinator", "address", "role", "state", "log", "version"]);
     for coordinator in coordinators {
         let role = match (coordinator.leader, coordinator.voter) {
@@ -65,11 +31,9 @@ fn coordinators_table(coordinators: &[CoordinatorView]) -> Table {
             coordinator.node.to_string(),
             coordinator.address.clone(),
             role.to_owned(),
-            coordinator.state(),
-            coordinator
-                .matched_index
-                .map_or_else(String::new, |index| index.to_string()),
-            coordinator.version.clone().unwrap_or_default(),
+            coordinator_state(coordinator),
+            nonzero(coordinator.matched_index),
+            coordinator.version.clone(),
         ]);
     }
     table
@@ -78,17 +42,12 @@ fn coordinators_table(coordinators: &[CoordinatorView]) -> Table {
 /// The coordinators.
 #[derive(Debug, Serialize)]
 pub(crate) struct MembersView {
-    coordinators: Vec<CoordinatorView>,
+    coordinators: Vec<v1::Coordinator>,
 }
 
 impl From<Vec<v1::Coordinator>> for MembersView {
     fn from(coordinators: Vec<v1::Coordinator>) -> Self {
-        Self {
-            coordinators: coordinators
-                .into_iter()
-                .map(CoordinatorView::from)
-                .collect(),
-        }
+        Self { coordinators }
     }
 }
 
@@ -120,35 +79,7 @@ impl SettingsView {
     }
 }
 
-#[derive(Debug, Serialize)]
-struct WorkerView {
-    id: String,
-    incarnation: String,
-    locality: Option<String>,
-    slots: u32,
-    leases: u32,
-    version: String,
-    connected: bool,
-    /// Since when no process of this name runs.
-    missing_since: Option<String>,
-}
-
-impl From<v1::Worker> for WorkerView {
-    fn from(worker: v1::Worker) -> Self {
-        Self {
-            id: worker.id,
-            incarnation: worker.incarnation.to_string(),
-            locality: some(worker.locality),
-            slots: worker.slots,
-            leases: worker.leases,
-            version: worker.version,
-            connected: worker.connected,
-            missing_since: some(worker.missing_since),
-        }
-    }
-}
-
-fn workers_table(workers: &[WorkerView]) -> Table {
+fn workers_table(workers: &[v1::Worker]) -> Table {
     let header = [
         "worker",
         "locality",
@@ -161,13 +92,13 @@ fn workers_table(workers: &[WorkerView]) -> Table {
     for worker in workers {
         table.row([
             worker.id.clone(),
-            worker.locality.clone().unwrap_or_default(),
+            worker.locality.clone(),
             worker.leases.to_string(),
             worker.slots.to_string(),
-            match (&worker.missing_since, worker.connected) {
-                (Some(since), _) => format!("missing since {since}"),
-                (None, true) => "yes".to_owned(),
-                (None, false) => "no".to_owned(),
+            match worker.missing_since.as_str() {
+                "" if worker.connected => "yes".to_owned(),
+                "" => "no".to_owned(),
+                since => format!("missing since {since}"),
             },
             worker.version.clone(),
         ]);
@@ -178,14 +109,12 @@ fn workers_table(workers: &[WorkerView]) -> Table {
 /// The workers.
 #[derive(Debug, Serialize)]
 pub(crate) struct WorkersView {
-    workers: Vec<WorkerView>,
+    workers: Vec<v1::Worker>,
 }
 
 impl From<Vec<v1::Worker>> for WorkersView {
     fn from(workers: Vec<v1::Worker>) -> Self {
-        Self {
-            workers: workers.into_iter().map(WorkerView::from).collect(),
-        }
+        Self { workers }
     }
 }
 
@@ -198,25 +127,8 @@ impl WorkersView {
 /// Everything about the cluster.
 #[derive(Debug, Serialize)]
 pub(crate) struct StatusView {
-    cluster_id: Option<String>,
-    starting: bool,
-    node: u64,
-    leader: Option<u64>,
-    leader_address: Option<String>,
-    term: u64,
-    applied_index: u64,
-    coordinators: Vec<CoordinatorView>,
-    workers: Vec<WorkerView>,
-    holds: Vec<HoldView>,
-    settings: BTreeMap<String, u64>,
-    version: String,
-    jobs_running: u64,
-    jobs_paused: u64,
-    ledger_digest: Option<String>,
-    proposals: u64,
-    propose_p50_us: u64,
-    propose_p99_us: u64,
-    storage_full: bool,
+    #[serde(flatten)]
+    status: v1::ClusterStatusResponse,
     sources: Vec<ProtectionView>,
     problems: Vec<ProblemView>,
 }
@@ -224,86 +136,67 @@ pub(crate) struct StatusView {
 impl StatusView {
     pub(crate) fn new(health: Health, now: Timestamp) -> Self {
         let problems = health.problems(now, None).into_iter();
-        let status = health.status;
         Self {
             sources: ProtectionView::of(&health.sources, now),
             problems: problems.map(ProblemView::from).collect(),
-            cluster_id: some(status.cluster_id),
-            starting: status.starting,
-            node: status.node,
-            leader: (status.leader != 0).then_some(status.leader),
-            leader_address: some(status.leader_address),
-            term: status.term,
-            applied_index: status.applied_index,
-            coordinators: status
-                .coordinators
-                .into_iter()
-                .map(CoordinatorView::from)
-                .collect(),
-            workers: status.workers.into_iter().map(WorkerView::from).collect(),
-            holds: status.holds.into_iter().map(HoldView::from).collect(),
-            settings: status.settings.into_iter().collect(),
-            version: status.version,
-            jobs_running: status.jobs_running,
-            jobs_paused: status.jobs_paused,
-            ledger_digest: some(status.ledger_digest),
-            proposals: status.proposals,
-            propose_p50_us: status.propose_p50_us,
-            propose_p99_us: status.propose_p99_us,
-            storage_full: status.storage_full,
+            status: health.status,
         }
     }
 
     fn commits_text(&self) -> String {
-        if self.proposals == 0 {
+        if self.status.proposals == 0 {
             return String::new();
         }
         format!(
             "{}, p50 {:.1} ms, p99 {:.1} ms",
-            self.proposals,
-            self.propose_p50_us as f64 / 1000.0,
-            self.propose_p99_us as f64 / 1000.0
+            self.status.proposals,
+            self.status.propose_p50_us as f64 / 1000.0,
+            self.status.propose_p99_us as f64 / 1000.0
         )
     }
 
     pub(crate) fn text(&self) -> String {
-        let leader = match (self.leader, &self.leader_address) {
-            (Some(node), Some(address)) => format!("{node} at {address}"),
-            (Some(node), None) => node.to_string(),
-            (None, _) => "none known".to_owned(),
+        let status = &self.status;
+        let leader = match (status.leader, status.leader_address.as_str()) {
+            (0, _) => "none known".to_owned(),
+            (node, "") => node.to_string(),
+            (node, address) => format!("{node} at {address}"),
         };
-        let cluster = match &self.cluster_id {
-            Some(id) => id.clone(),
-            None if self.starting => "starting: ask again in a moment".to_owned(),
-            None => "not initialised: run `holdfast init`".to_owned(),
+        let cluster = match status.cluster_id.as_str() {
+            "" if status.starting => "starting: ask again in a moment".to_owned(),
+            "" => "not initialised: run `holdfast init`".to_owned(),
+            id => id.to_owned(),
         };
         let mut text = sheet([
             ("cluster", cluster),
             ("leader", leader),
-            ("answered by", self.node.to_string()),
-            ("term", self.term.to_string()),
-            ("applied", self.applied_index.to_string()),
+            ("answered by", status.node.to_string()),
+            ("term", status.term.to_string()),
+            ("applied", status.applied_index.to_string()),
             (
                 "jobs",
-                format!("{} running, {} paused", self.jobs_running, self.jobs_paused),
+                format!(
+                    "{} running, {} paused",
+                    status.jobs_running, status.jobs_paused
+                ),
             ),
             ("commits", self.commits_text()),
             (
                 "disk",
-                if self.storage_full {
+                if status.storage_full {
                     "nearly full: no new work is taken if this coordinator has to lead"
                 } else {
                     ""
                 }
                 .to_owned(),
             ),
-            ("version", self.version.clone()),
+            ("version", status.version.clone()),
         ]);
-        let holds = HoldView::table(&self.holds);
+        let holds = holds_table(&status.holds);
         let tables = [
             ProtectionView::table(&self.sources),
-            coordinators_table(&self.coordinators),
-            workers_table(&self.workers),
+            coordinators_table(&status.coordinators),
+            workers_table(&status.workers),
             holds,
         ];
         for table in tables {

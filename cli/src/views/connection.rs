@@ -7,29 +7,15 @@ use serde::Serialize;
 use super::some;
 use crate::output::Table;
 
-#[derive(Debug, Serialize)]
-struct ConnectionView {
-    name: String,
-    uri: String,
-    changed: String,
-}
-
 /// Connections, without their secrets.
 #[derive(Debug, Serialize)]
 pub(crate) struct ConnectionsView {
-    connections: Vec<ConnectionView>,
+    connections: Vec<v1::Connection>,
 }
 
 impl From<Vec<v1::Connection>> for ConnectionsView {
     fn from(connections: Vec<v1::Connection>) -> Self {
-        let view = |found: v1::Connection| ConnectionView {
-            name: found.name,
-            uri: found.uri,
-            changed: found.changed,
-        };
-        Self {
-            connections: connections.into_iter().map(view).collect(),
-        }
+        Self { connections }
     }
 }
 
@@ -134,66 +120,20 @@ fn word(yes: bool) -> String {
     }
 }
 
-#[derive(Debug, Serialize)]
-struct MemberResidencyView {
-    member: String,
-    locality: Option<String>,
-    objects: u64,
-    bytes: u64,
-}
-
-#[derive(Debug, Serialize)]
-struct StoreResidencyView {
-    store: String,
-    tier: Option<String>,
-    objects: u64,
-    bytes: u64,
-    members: Vec<MemberResidencyView>,
-}
-
 /// Which bytes of a chain lie in which store.
 #[derive(Debug, Serialize)]
-pub(crate) struct ResidencyView {
-    subdir: String,
-    stores: Vec<StoreResidencyView>,
-    violations: Vec<String>,
-    violations_total: u64,
-}
-
-impl From<v1::CheckResidencyResponse> for ResidencyView {
-    fn from(answer: v1::CheckResidencyResponse) -> Self {
-        let member = |row: v1::MemberResidency| MemberResidencyView {
-            member: row.member,
-            locality: some(row.locality),
-            objects: row.objects,
-            bytes: row.bytes,
-        };
-        let store = |row: v1::StoreResidency| StoreResidencyView {
-            store: row.store,
-            tier: some(row.tier),
-            objects: row.objects,
-            bytes: row.bytes,
-            members: row.members.into_iter().map(member).collect(),
-        };
-        Self {
-            subdir: answer.subdir,
-            stores: answer.stores.into_iter().map(store).collect(),
-            violations: answer.violations,
-            violations_total: answer.violations_total,
-        }
-    }
-}
+pub(crate) struct ResidencyView(pub(crate) v1::CheckResidencyResponse);
 
 impl ResidencyView {
     /// Whether everything lies where it should.
     pub(crate) fn is_fine(&self) -> bool {
-        self.violations_total == 0
+        self.0.violations_total == 0
     }
 
     pub(crate) fn text(&self) -> String {
         let mut table = Table::new(&["store", "for", "member", "locality", "objects", "bytes"]);
-        for store in &self.stores {
-            let tier = store.tier.clone().unwrap_or_else(|| "default".to_owned());
+        for store in &self.0.stores {
+            let tier = some(store.tier.clone()).unwrap_or_else(|| "default".to_owned());
             table.row([
                 store.store.clone(),
                 tier.clone(),
@@ -207,19 +147,20 @@ impl ResidencyView {
                     store.store.clone(),
                     tier.clone(),
                     member.member.clone(),
-                    member.locality.clone().unwrap_or_default(),
+                    member.locality.clone(),
                     member.objects.to_string(),
                     ByteCount(member.bytes).to_string(),
                 ]);
             }
         }
-        let mut text = format!("chain {}\n{table}", self.subdir);
-        for violation in &self.violations {
+        let mut text = format!("chain {}\n{table}", self.0.subdir);
+        for violation in &self.0.violations {
             text.push_str(&format!("\nviolation: {violation}"));
         }
         let more = self
+            .0
             .violations_total
-            .saturating_sub(self.violations.len() as u64);
+            .saturating_sub(self.0.violations.len() as u64);
         if more > 0 {
             text.push_str(&format!("\nand {more} more"));
         }
@@ -260,7 +201,7 @@ mod tests {
 
     #[test]
     fn violations_are_shown_and_the_rest_counted() {
-        let view = ResidencyView::from(v1::CheckResidencyResponse {
+        let view = ResidencyView(v1::CheckResidencyResponse {
             violations: vec!["x lies in y".into()],
             violations_total: 3,
             ..v1::CheckResidencyResponse::default()

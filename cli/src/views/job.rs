@@ -5,258 +5,64 @@ use holdfast_types::{ByteCount, NEXT_STEP};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
-use super::hold::HoldStatusView;
-use super::restored::{self, RestoredView};
+use super::hold::standings_table;
+use super::restored;
 use super::stored::StoredView;
-use super::{readable, seconds, sheet, some};
+use super::{readable, seconds, sheet};
 use crate::output::Table;
 
 /// A job.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct JobView {
-    pub(crate) id: String,
-    kind: String,
-    description: String,
-    pub(crate) state: String,
-    running_status: Option<String>,
-    created: Option<String>,
-    started: Option<String>,
-    finished: Option<String>,
-    fraction_completed: f64,
-    error: Option<FaultView>,
-    execution_errors: Vec<String>,
-    pause_reason: Option<String>,
-    bytes_read: u64,
-    bytes_written: u64,
-    bytes_redone: u64,
-    rows: u64,
-    total_weight: u64,
-    done_weight: u64,
-    rate: f64,
-    eta_seconds: Option<f64>,
-    members: Vec<JobMemberView>,
-    waiting: Vec<String>,
-    hold: Option<String>,
+    #[serde(flatten)]
+    job: v1::Job,
+    /// `None` without a hold.
     hold_age_seconds: Option<f64>,
-    path: Option<String>,
-    collection: Option<String>,
-    source: Option<String>,
-    as_of: Option<String>,
-    tasks_total: u64,
-    tasks_done: u64,
-    tasks_leased: u64,
-    applied_index: u64,
-    /// What did not go as usual.
-    pub(crate) notes: Vec<String>,
-    notes_left_out: bool,
-    /// Those of the notes that tell what is missing.
-    problems: Vec<String>,
-    problems_left_out: bool,
-    hold_standings: Vec<HoldStatusView>,
-    /// Of an expiry: the chains that are removed.
-    expired: Vec<ExpiredChainView>,
-    /// Of a verification: damaged objects so far.
-    damaged_objects: u64,
-    /// Of a restore: the databases or tables that it brings.
-    restored: Vec<RestoredView>,
-    /// How many these are: only the first are named.
-    restored_total: u64,
     /// Of a backup that this process has made: what it has stored, and how that is restored.
     #[serde(flatten)]
     pub(crate) stored: Option<StoredView>,
 }
 
-#[derive(Debug, Clone, Serialize)]
-struct ExpiredChainView {
-    subdir: String,
-    objects: u64,
-    bytes: u64,
-    refused: u64,
+fn expired_text(chain: &v1::ExpiredChain) -> String {
+    let stayed = match chain.refused {
+        0 => String::new(),
+        refused => format!(", {refused} stayed"),
+    };
+    let (objects, bytes) = (chain.objects, ByteCount(chain.bytes));
+    format!("{}: {objects} objects, {bytes}{stayed}", chain.subdir)
 }
 
-impl From<v1::ExpiredChain> for ExpiredChainView {
-    fn from(chain: v1::ExpiredChain) -> Self {
-        Self {
-            subdir: chain.subdir,
-            objects: chain.objects,
-            bytes: chain.bytes,
-            refused: chain.refused,
-        }
-    }
-}
-
-impl ExpiredChainView {
-    fn text(&self) -> String {
-        let stayed = match self.refused {
-            0 => String::new(),
-            refused => format!(", {refused} stayed"),
-        };
-        let (objects, bytes) = (self.objects, ByteCount(self.bytes));
-        format!("{}: {objects} objects, {bytes}{stayed}", self.subdir)
-    }
-}
-
-/// An error.
-#[derive(Debug, Clone, Serialize)]
-struct FaultView {
-    code: String,
-    message: String,
-    hint: Option<String>,
-}
-
-#[derive(Debug, Clone, Serialize)]
-struct JobMemberView {
-    name: String,
-    locality: Option<String>,
-    total_weight: u64,
-    done_weight: u64,
-    tasks_total: u64,
-    tasks_done: u64,
-    running: Vec<RunningTaskView>,
-}
-
-#[derive(Debug, Clone, Serialize)]
-struct RunningTaskView {
-    task: u32,
-    worker: String,
-    epoch: u64,
-    relation: Option<String>,
-    doing: Option<String>,
-    idle_ms: u64,
-    step: Option<StepView>,
-}
-
-/// How far a task is with a phase of many steps.
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct StepView {
-    pub(crate) phase: String,
-    done: u64,
-    total: u64,
-    bytes_done: u64,
-    bytes_total: u64,
-    now: Vec<String>,
-}
-
-impl From<v1::TaskStep> for StepView {
-    fn from(step: v1::TaskStep) -> Self {
-        Self {
-            phase: step.phase,
-            done: step.done,
-            total: step.total,
-            bytes_done: step.bytes_done,
-            bytes_total: step.bytes_total,
-            now: step.now,
-        }
-    }
-}
-
-impl StepView {
-    /// `indexes of database bank: 1 of 3, 2.0 GiB of 3.0 GiB, now index a, index b`.
-    pub(crate) fn text(&self) -> String {
-        let bytes = match (self.bytes_done, self.bytes_total) {
-            (0, 0) => String::new(),
-            (done, 0) => ByteCount(done).to_string(),
-            (done, total) => format!("{} of {}", ByteCount(done), ByteCount(total)),
-        };
-        let steps = match self.total {
-            0 => String::new(),
-            total => format!("{} of {total}", self.done),
-        };
-        let now = match self.now.is_empty() {
-            true => String::new(),
-            false => format!("now {}", self.now.join(", ")),
-        };
-        let parts: Vec<String> = [steps, bytes, now]
-            .into_iter()
-            .filter(|part| !part.is_empty())
-            .collect();
-        match parts.is_empty() {
-            true => self.phase.clone(),
-            false => format!("{}: {}", self.phase, parts.join(", ")),
-        }
+/// `indexes of database bank: 1 of 3, 2.0 GiB of 3.0 GiB, now index a, index b`.
+pub(crate) fn step_text(step: &v1::TaskStep) -> String {
+    let bytes = match (step.bytes_done, step.bytes_total) {
+        (0, 0) => String::new(),
+        (done, 0) => ByteCount(done).to_string(),
+        (done, total) => format!("{} of {}", ByteCount(done), ByteCount(total)),
+    };
+    let steps = match step.total {
+        0 => String::new(),
+        total => format!("{} of {total}", step.done),
+    };
+    let now = match step.now.is_empty() {
+        true => String::new(),
+        false => format!("now {}", step.now.join(", ")),
+    };
+    let parts: Vec<String> = [steps, bytes, now]
+        .into_iter()
+        .filter(|part| !part.is_empty())
+        .collect();
+    match parts.is_empty() {
+        true => step.phase.clone(),
+        false => format!("{}: {}", step.phase, parts.join(", ")),
     }
 }
 
 impl From<v1::Job> for JobView {
     fn from(job: v1::Job) -> Self {
-        let held = job.hold != 0;
         Self {
-            id: job.id.to_string(),
-            kind: job.kind,
-            description: job.description,
-            state: job.state,
-            running_status: some(job.running_status),
-            created: some(job.created),
-            started: some(job.started),
-            finished: some(job.finished),
-            fraction_completed: job.fraction_completed,
-            error: job.error.map(|fault| FaultView {
-                code: fault.code,
-                message: fault.message,
-                hint: some(fault.hint),
-            }),
-            execution_errors: job.execution_errors,
-            pause_reason: some(job.pause_reason),
-            bytes_read: job.bytes_read,
-            bytes_written: job.bytes_written,
-            bytes_redone: job.bytes_redone,
-            rows: job.rows,
-            total_weight: job.total_weight,
-            done_weight: job.done_weight,
-            rate: job.rate,
-            eta_seconds: (job.eta_seconds >= 0.0).then_some(job.eta_seconds),
-            members: job.members.into_iter().map(JobMemberView::from).collect(),
-            waiting: job.waiting,
-            hold: held.then(|| job.hold.to_string()),
-            hold_age_seconds: held.then_some(job.hold_age_seconds),
-            path: some(job.path),
-            collection: some(job.collection),
-            source: some(job.source),
-            as_of: some(job.as_of),
-            tasks_total: job.tasks_total,
-            tasks_done: job.tasks_done,
-            tasks_leased: job.tasks_leased,
-            applied_index: job.applied_index,
-            notes: job.notes,
-            notes_left_out: job.notes_left_out,
-            problems: job.problems,
-            problems_left_out: job.problems_left_out,
-            hold_standings: (job.hold_standings.into_iter())
-                .map(HoldStatusView::from)
-                .collect(),
-            expired: (job.expired.into_iter())
-                .map(ExpiredChainView::from)
-                .collect(),
-            damaged_objects: job.damaged_objects,
-            restored: (job.restored.into_iter()).map(RestoredView::from).collect(),
-            restored_total: job.restored_total,
+            hold_age_seconds: (job.hold != 0).then_some(job.hold_age_seconds),
+            job,
             stored: None,
-        }
-    }
-}
-
-impl From<v1::JobMember> for JobMemberView {
-    fn from(member: v1::JobMember) -> Self {
-        Self {
-            name: member.name,
-            locality: some(member.locality),
-            total_weight: member.total_weight,
-            done_weight: member.done_weight,
-            tasks_total: member.tasks_total,
-            tasks_done: member.tasks_done,
-            running: member
-                .running
-                .into_iter()
-                .map(|task| RunningTaskView {
-                    task: task.task,
-                    worker: task.worker,
-                    epoch: task.epoch,
-                    relation: some(task.relation),
-                    doing: some(task.doing),
-                    idle_ms: task.idle_ms,
-                    step: task.step.map(StepView::from),
-                })
-                .collect(),
         }
     }
 }
@@ -265,38 +71,35 @@ impl JobView {
     /// Everything about the job, for people.
     pub(crate) fn text(&self) -> String {
         let mut text = sheet([
-            ("job", self.id.clone()),
-            ("what", self.description.clone()),
+            ("job", self.job.id.to_string()),
+            ("what", self.job.description.clone()),
             ("state", self.state_text()),
             (
                 "error",
-                self.error.as_ref().map_or_else(String::new, fault_text),
+                self.job.error.as_ref().map_or_else(String::new, fault_text),
             ),
             ("damaged", self.damaged_text()),
-            ("retried", self.execution_errors.join("; ")),
+            ("retried", self.job.execution_errors.join("; ")),
             ("waiting", self.waiting_text()),
-            ("created", self.created.clone().unwrap_or_default()),
-            ("started", self.started.clone().unwrap_or_default()),
-            ("finished", self.finished.clone().unwrap_or_default()),
-            (
-                "as of",
-                self.as_of.as_deref().map(readable).unwrap_or_default(),
-            ),
-            ("collection", self.collection.clone().unwrap_or_default()),
-            ("path", self.path.clone().unwrap_or_default()),
+            ("created", self.job.created.clone()),
+            ("started", self.job.started.clone()),
+            ("finished", self.job.finished.clone()),
+            ("as of", readable(&self.job.as_of)),
+            ("collection", self.job.collection.clone()),
+            ("path", self.job.path.clone()),
             ("progress", self.progress_text()),
-            ("rows", self.rows.to_string()),
-            ("read", ByteCount(self.bytes_read).to_string()),
-            ("written", ByteCount(self.bytes_written).to_string()),
-            ("redone", ByteCount(self.bytes_redone).to_string()),
+            ("rows", self.job.rows.to_string()),
+            ("read", ByteCount(self.job.bytes_read).to_string()),
+            ("written", ByteCount(self.job.bytes_written).to_string()),
+            ("redone", ByteCount(self.job.bytes_redone).to_string()),
             ("hold", self.hold_text()),
         ]);
         let mut table = Table::new(&["member", "locality", "done", "of", "tasks", "running"]);
-        for member in &self.members {
-            let running: Vec<String> = member.running.iter().map(RunningTaskView::text).collect();
+        for member in &self.job.members {
+            let running: Vec<String> = member.running.iter().map(task_text).collect();
             table.row([
                 member.name.clone(),
-                member.locality.clone().unwrap_or_default(),
+                member.locality.clone(),
                 ByteCount(member.done_weight).to_string(),
                 ByteCount(member.total_weight).to_string(),
                 format!("{}/{}", member.tasks_done, member.tasks_total),
@@ -306,18 +109,22 @@ impl JobView {
         if !table.is_empty() {
             text.push_str(&format!("\n{table}\n"));
         }
-        let standings = HoldStatusView::table(&self.hold_standings);
+        let standings = standings_table(&self.job.hold_standings);
         if !standings.is_empty() {
             text.push_str(&format!("\n{standings}\n"));
         }
-        for chain in &self.expired {
-            text.push_str(&format!("\nremoved {}\n", chain.text()));
+        for chain in &self.job.expired {
+            text.push_str(&format!("\nremoved {}\n", expired_text(chain)));
         }
         let notes = self.notes_text();
         if !notes.is_empty() {
             text.push_str(&format!("\n{}\n", notes.join("\n")));
         }
-        let problems = self.problems.iter().map(|it| format!("problem: {it}\n"));
+        let problems = self
+            .job
+            .problems
+            .iter()
+            .map(|it| format!("problem: {it}\n"));
         let problems: String = problems.collect();
         if !problems.is_empty() {
             text.push_str(&format!("\n{problems}"));
@@ -327,13 +134,18 @@ impl JobView {
 
     /// What did not go as usual, and what can be done next, a line each; without what is missing.
     pub(crate) fn notes_text(&self) -> Vec<String> {
-        let problems: BTreeSet<&String> = self.problems.iter().collect();
-        let notes = self.notes.iter().filter(|note| !problems.contains(note));
+        let problems: BTreeSet<&String> = self.job.problems.iter().collect();
+        let notes = self
+            .job
+            .notes
+            .iter()
+            .filter(|note| !problems.contains(note));
         let notes = notes.map(|note| match note.starts_with(NEXT_STEP) {
             true => note.clone(),
             false => format!("note: {note}"),
         });
         let more = self
+            .job
             .notes_left_out
             .then(|| "note: there was more to say than is kept: see the workers' logs".to_owned());
         notes.chain(more).collect()
@@ -341,14 +153,14 @@ impl JobView {
 
     /// What is missing at the job's end.
     pub(crate) fn problems_text(&self) -> Option<String> {
-        let count = match (self.problems.len(), self.problems_left_out) {
+        let count = match (self.job.problems.len(), self.job.problems_left_out) {
             (0, _) => return None,
             (1, false) => "1 problem".to_owned(),
             (count, false) => format!("{count} problems"),
             (count, true) => format!("more than {count} problems"),
         };
-        let problems = self.problems.join("\n  ");
-        let (kind, id, state) = (&self.kind, &self.id, &self.state);
+        let problems = self.job.problems.join("\n  ");
+        let (kind, id, state) = (&self.job.kind, &self.job.id, &self.job.state);
         Some(format!("{kind} {id} {state} with {count}:\n  {problems}"))
     }
 
@@ -357,20 +169,20 @@ impl JobView {
     pub(crate) fn summary(&self) -> String {
         let line = format!(
             "{} {} {}: {} rows, {} read, {} written, {} redone",
-            self.kind,
-            self.id,
-            self.state,
-            self.rows,
-            ByteCount(self.bytes_read),
-            ByteCount(self.bytes_written),
-            ByteCount(self.bytes_redone)
+            self.job.kind,
+            self.job.id,
+            self.job.state,
+            self.job.rows,
+            ByteCount(self.job.bytes_read),
+            ByteCount(self.job.bytes_written),
+            ByteCount(self.job.bytes_redone)
         );
         let more = match &self.stored {
             Some(stored) => stored.text(),
-            None if self.kind == "RESTORE" && self.state == "succeeded" => {
-                let (names, total) = (&self.restored, self.restored_total);
-                let as_of = self.as_of.as_deref().unwrap_or_default();
-                restored::text(names, total, self.rows, as_of, &Zone::of_machine())
+            None if self.job.kind == "RESTORE" && self.job.state == "succeeded" => {
+                let (names, total) = (&self.job.restored, self.job.restored_total);
+                let as_of = &self.job.as_of;
+                restored::text(names, total, self.job.rows, as_of, &Zone::of_machine())
             }
             None => String::new(),
         };
@@ -382,33 +194,41 @@ impl JobView {
 
     /// One line of a watch.
     pub(crate) fn line(&self) -> String {
-        format!("{} {} {}", self.id, self.state_text(), self.progress_text())
+        format!(
+            "{} {} {}",
+            self.job.id,
+            self.state_text(),
+            self.progress_text()
+        )
     }
 
     fn state_text(&self) -> String {
-        let problems = self.problems.len();
-        match (&self.running_status, &self.pause_reason) {
-            _ if self.state == "succeeded" && problems > 0 => {
+        let problems = self.job.problems.len();
+        match (
+            self.job.running_status.as_str(),
+            self.job.pause_reason.as_str(),
+        ) {
+            _ if self.job.state == "succeeded" && problems > 0 => {
                 let count = if problems == 1 {
                     "a problem"
                 } else {
                     "problems"
                 };
-                format!("{} with {count}", self.state)
+                format!("{} with {count}", self.job.state)
             }
-            (Some(status), None) if self.state == "running" => {
+            (status, "") if self.job.state == "running" && !status.is_empty() => {
                 // Why it waits has a line of its own.
-                let waits = self.waiting.contains(status);
+                let waits = self.job.waiting.contains(&self.job.running_status);
                 let status = if waits { "waiting" } else { status };
-                format!("{}, {status}", self.state)
+                format!("{}, {status}", self.job.state)
             }
-            (_, Some(reason)) => format!("{} ({reason})", self.state),
-            _ => self.state.clone(),
+            (_, "") => self.job.state.clone(),
+            (_, reason) => format!("{} ({reason})", self.job.state),
         }
     }
 
     fn waiting_text(&self) -> String {
-        let whys = self.waiting.iter();
+        let whys = self.job.waiting.iter();
         let whys = whys.map(|why| why.strip_prefix("waiting for ").unwrap_or(why));
         whys.collect::<Vec<_>>().join("; ")
     }
@@ -416,21 +236,21 @@ impl JobView {
     fn progress_text(&self) -> String {
         let mut text = format!(
             "{:.1}%, {} of {}",
-            self.fraction_completed * 100.0,
-            ByteCount(self.done_weight),
-            ByteCount(self.total_weight)
+            self.job.fraction_completed * 100.0,
+            ByteCount(self.job.done_weight),
+            ByteCount(self.job.total_weight)
         );
-        if self.rate >= 1.0 {
-            text.push_str(&format!(", {}/s", ByteCount(self.rate as u64)));
-            if let Some(eta) = self.eta_seconds {
-                text.push_str(&format!(", {} left", seconds(eta)));
+        if self.job.rate >= 1.0 {
+            text.push_str(&format!(", {}/s", ByteCount(self.job.rate as u64)));
+            if self.job.eta_seconds >= 0.0 {
+                text.push_str(&format!(", {} left", seconds(self.job.eta_seconds)));
             }
         }
         text
     }
 
     fn damaged_text(&self) -> String {
-        match self.damaged_objects {
+        match self.job.damaged_objects {
             0 => String::new(),
             1 => "1 object".to_owned(),
             objects => format!("{objects} objects"),
@@ -438,31 +258,30 @@ impl JobView {
     }
 
     fn hold_text(&self) -> String {
-        match (&self.hold, self.hold_age_seconds) {
-            (Some(hold), Some(age)) => format!("{hold}, for {}", seconds(age)),
-            _ => String::new(),
+        match self.hold_age_seconds {
+            Some(age) => format!("{}, for {}", self.job.hold, seconds(age)),
+            None => String::new(),
         }
     }
 }
 
-impl RunningTaskView {
-    fn text(&self) -> String {
-        let step = self.step.as_ref();
-        format!(
-            "{} on {}: {}{} (idle {} ms)",
-            self.relation.as_deref().unwrap_or("task"),
-            self.worker,
-            self.doing.as_deref().unwrap_or("starting"),
-            step.map_or_else(String::new, |step| format!("; {}", step.text())),
-            self.idle_ms
-        )
-    }
+fn task_text(task: &v1::RunningTask) -> String {
+    let or = |text: &str, default: &str| if text.is_empty() { default } else { text }.to_owned();
+    let step = task.step.as_ref();
+    format!(
+        "{} on {}: {}{} (idle {} ms)",
+        or(&task.relation, "task"),
+        task.worker,
+        or(&task.doing, "starting"),
+        step.map_or_else(String::new, |step| format!("; {}", step_text(step))),
+        task.idle_ms
+    )
 }
 
-fn fault_text(fault: &FaultView) -> String {
-    match &fault.hint {
-        Some(hint) => format!("{} ({hint})", fault.message),
-        None => fault.message.clone(),
+fn fault_text(fault: &v1::Fault) -> String {
+    match fault.hint.as_str() {
+        "" => fault.message.clone(),
+        hint => format!("{} ({hint})", fault.message),
     }
 }
 
@@ -483,11 +302,12 @@ impl From<v1::ListJobsResponse> for JobsView {
 impl JobsView {
     pub(crate) fn text(&self) -> String {
         let mut table = Table::new(&["job", "kind", "state", "done", "read", "redone", "what"]);
-        for job in &self.jobs {
+        for view in &self.jobs {
+            let job = &view.job;
             table.row([
-                job.id.clone(),
+                job.id.to_string(),
                 job.kind.clone(),
-                job.state_text(),
+                view.state_text(),
                 format!("{:.1}%", job.fraction_completed * 100.0),
                 ByteCount(job.bytes_read).to_string(),
                 ByteCount(job.bytes_redone).to_string(),
@@ -504,34 +324,17 @@ impl JobsView {
 
 /// An accepted job.
 #[derive(Debug, Serialize)]
-pub(crate) struct SubmittedView {
-    job: String,
-    existed: bool,
-    path: Option<String>,
-    /// What is to be known of it at once.
-    notes: Vec<String>,
-}
-
-impl From<v1::SubmitJobResponse> for SubmittedView {
-    fn from(response: v1::SubmitJobResponse) -> Self {
-        Self {
-            job: response.job.to_string(),
-            existed: response.existed,
-            path: some(response.path),
-            notes: response.notes,
-        }
-    }
-}
+pub(crate) struct SubmittedView(pub(crate) v1::SubmitJobResponse);
 
 impl SubmittedView {
     pub(crate) fn text(&self) -> String {
-        let path = self.path.as_deref().unwrap_or_default();
-        let existed = if self.existed {
+        let path = &self.0.path;
+        let existed = if self.0.existed {
             " (it existed: the request key was used before)"
         } else {
             ""
         };
-        format!("job {} {path}{existed}", self.job)
+        format!("job {} {path}{existed}", self.0.job)
     }
 }
 
@@ -552,7 +355,8 @@ impl ControlledView {
 
     pub(crate) fn text(&self) -> String {
         let already = if self.no_op { " already" } else { "" };
-        format!("job {} is{already} {}", self.job.id, self.job.state)
+        let job = &self.job.job;
+        format!("job {} is{already} {}", job.id, job.state)
     }
 }
 
@@ -680,20 +484,20 @@ note: there was more to say than is kept: see the workers' logs"
         assert_eq!(value["notes_left_out"], true);
         assert_eq!(value["hold_standings"][0]["xmin_age"], 12);
         assert_eq!(value["members"][0]["running"][0]["step"]["done"], 1);
-        let waiting = StepView::from(v1::TaskStep {
+        let waiting = step_text(&v1::TaskStep {
             phase: "waiting for transactions that write".into(),
             now: vec!["process 7".into()],
             ..v1::TaskStep::default()
         });
         assert_eq!(
-            waiting.text(),
+            waiting,
             "waiting for transactions that write: now process 7"
         );
-        let bare = StepView::from(v1::TaskStep {
+        let bare = step_text(&v1::TaskStep {
             phase: "the schema".into(),
             ..v1::TaskStep::default()
         });
-        assert_eq!(bare.text(), "the schema");
+        assert_eq!(bare, "the schema");
     }
 
     #[test]

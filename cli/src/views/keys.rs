@@ -13,15 +13,7 @@ pub(crate) struct KeysView {
     encrypted: bool,
     key_id: Option<String>,
     number: Option<u32>,
-    keys: Vec<KeyView>,
-}
-
-#[derive(Debug, Serialize)]
-struct KeyView {
-    id: String,
-    kind: String,
-    label: Option<String>,
-    kdf: Option<String>,
+    keys: Vec<v1::WrapperKey>,
 }
 
 impl From<v1::ChainKeys> for KeysView {
@@ -31,16 +23,7 @@ impl From<v1::ChainKeys> for KeysView {
             encrypted: keys.encrypted,
             key_id: some(keys.key_id),
             number: keys.encrypted.then_some(keys.number),
-            keys: keys
-                .keys
-                .into_iter()
-                .map(|key| KeyView {
-                    id: key.id,
-                    kind: key.kind,
-                    label: some(key.label),
-                    kdf: some(key.kdf),
-                })
-                .collect(),
+            keys: keys.keys,
         }
     }
 }
@@ -52,12 +35,12 @@ impl KeysView {
         };
         let mut table = Table::new(&["id", "kind", "key"]);
         for key in &self.keys {
-            let key_of = key.label.as_ref().or(key.kdf.as_ref());
-            table.row([
-                key.id.clone(),
-                key.kind.clone(),
-                key_of.cloned().unwrap_or_default(),
-            ]);
+            let key_of = if key.label.is_empty() {
+                &key.kdf
+            } else {
+                &key.label
+            };
+            table.row([key.id.clone(), key.kind.clone(), key_of.clone()]);
         }
         format!(
             "{table}\n\nany one of them opens the chain {} (data key {key_id})\n",

@@ -2,7 +2,6 @@
 
 use holdfast_client::{Zone, v1};
 use holdfast_types::{AsOf, Timestamp};
-use serde::Serialize;
 
 use super::sheet;
 
@@ -10,39 +9,22 @@ use super::sheet;
 const NAMED: usize = 5;
 
 /// A database or table, and the name that it got.
-#[derive(Debug, Clone, Serialize)]
-pub(super) struct RestoredView {
-    name: String,
-    new_name: String,
-}
-
-impl From<v1::RestoredObject> for RestoredView {
-    fn from(object: v1::RestoredObject) -> Self {
-        Self {
-            name: object.name,
-            new_name: object.new_name,
-        }
-    }
-}
-
-impl RestoredView {
-    fn text(&self) -> String {
-        match self.name == self.new_name {
-            true => self.name.clone(),
-            false => format!("{} as {}", self.name, self.new_name),
-        }
+fn name_text(object: &v1::RestoredObject) -> String {
+    match object.name == object.new_name {
+        true => object.name.clone(),
+        false => format!("{} as {}", object.name, object.new_name),
     }
 }
 
 /// What came back, and as of when, in the time zone of whoever reads it.
 pub(super) fn text(
-    restored: &[RestoredView],
+    restored: &[v1::RestoredObject],
     total: u64,
     rows: u64,
     as_of: &str,
     zone: &Zone,
 ) -> String {
-    let names = restored.iter().take(NAMED).map(RestoredView::text);
+    let names = restored.iter().take(NAMED).map(name_text);
     let mut names: Vec<String> = names.collect();
     if let Some(more @ 1..) = total.checked_sub(names.len() as u64) {
         names.push(format!("{more} more"));
@@ -62,11 +44,11 @@ pub(super) fn text(
 mod tests {
     use super::*;
 
-    fn object(name: &str, new_name: &str) -> RestoredView {
-        RestoredView::from(v1::RestoredObject {
+    fn object(name: &str, new_name: &str) -> v1::RestoredObject {
+        v1::RestoredObject {
             name: name.into(),
             new_name: new_name.into(),
-        })
+        }
     }
 
     #[test]

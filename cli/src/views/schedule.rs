@@ -4,138 +4,55 @@ use holdfast_client::v1;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-use super::{sheet, some};
+use super::{nonzero, sheet, some};
 use crate::output::Table;
 
 /// A schedule.
 #[derive(Debug, Serialize)]
-pub(crate) struct ScheduleView {
-    id: String,
-    label: String,
-    status: String,
-    next_run: Option<String>,
-    state: Option<String>,
-    recurrence: String,
-    backup_type: String,
-    partner: Option<String>,
-    source: String,
-    databases: Vec<String>,
-    tables: Vec<String>,
-    into: String,
-    locality_stores: BTreeMap<String, String>,
-    revision_history: bool,
-    execution_locality: Option<String>,
-    on_execution_failure: String,
-    on_previous_running: String,
-    created: String,
-    last_due: Option<String>,
-    last_job: Option<String>,
-    running: Vec<String>,
-    encryption: Option<ScheduleKeysView>,
-    keep: Option<String>,
-    keep_fulls: Option<u32>,
-    last_expiry: Option<String>,
-    overdue_since: Option<String>,
-    newest_backup: Option<String>,
-    /// What else its backups are asked for, as SQL writes it.
-    options: Vec<String>,
-}
+pub(crate) struct ScheduleView(pub(crate) v1::Schedule);
 
 /// What the chains of a schedule are encrypted with, without anything secret.
-#[derive(Debug, Serialize)]
-struct ScheduleKeysView {
-    passphrase: bool,
-    kms: Vec<String>,
-    former_keys_kept: bool,
-}
-
-impl From<v1::ScheduleKeys> for ScheduleKeysView {
-    fn from(keys: v1::ScheduleKeys) -> Self {
-        Self {
-            passphrase: keys.passphrase,
-            kms: keys.kms,
-            former_keys_kept: keys.former,
-        }
-    }
-}
-
-impl ScheduleKeysView {
-    fn text(&self) -> String {
-        let passphrase = self.passphrase.then_some("a passphrase");
-        let kms = self.kms.iter().map(String::as_str);
-        let all: Vec<&str> = passphrase.into_iter().chain(kms).collect();
-        let kept = match self.former_keys_kept {
-            true => "; the keys from before are kept for the chain that was begun with them",
-            false => "",
-        };
-        format!("{}{kept}", all.join(", "))
-    }
-}
-
-/// An id, unless it is none.
-fn id(id: u64) -> Option<String> {
-    (id != 0).then(|| id.to_string())
-}
-
-impl From<v1::Schedule> for ScheduleView {
-    fn from(schedule: v1::Schedule) -> Self {
-        let target = schedule.target.unwrap_or_default();
-        Self {
-            id: schedule.id.to_string(),
-            label: schedule.label,
-            status: schedule.status,
-            next_run: some(schedule.next_run),
-            state: some(schedule.state),
-            recurrence: schedule.recurrence,
-            backup_type: schedule.backup_type,
-            partner: id(schedule.partner),
-            source: schedule.source,
-            databases: target.databases,
-            tables: target.tables,
-            into: schedule.into,
-            locality_stores: schedule.locality_stores.into_iter().collect(),
-            revision_history: schedule.revision_history,
-            execution_locality: some(schedule.execution_locality),
-            on_execution_failure: schedule.on_execution_failure,
-            on_previous_running: schedule.on_previous_running,
-            created: schedule.created,
-            last_due: some(schedule.last_due),
-            last_job: id(schedule.last_job),
-            running: schedule.running.iter().map(u64::to_string).collect(),
-            encryption: schedule.keys.map(ScheduleKeysView::from),
-            keep: some(schedule.keep),
-            keep_fulls: (schedule.keep_fulls > 0).then_some(schedule.keep_fulls),
-            last_expiry: id(schedule.last_expiry),
-            overdue_since: some(schedule.overdue_since),
-            newest_backup: some(schedule.newest_backup),
-            options: (schedule.options.and_then(|it| it.read().ok()))
-                .map(|options| options.given())
-                .unwrap_or_default(),
-        }
-    }
+fn keys_text(keys: &v1::ScheduleKeys) -> String {
+    let passphrase = keys.passphrase.then_some("a passphrase");
+    let kms = keys.kms.iter().map(String::as_str);
+    let all: Vec<&str> = passphrase.into_iter().chain(kms).collect();
+    let kept = match keys.former {
+        true => "; the keys from before are kept for the chain that was begun with them",
+        false => "",
+    };
+    format!("{}{kept}", all.join(", "))
 }
 
 impl ScheduleView {
     fn covers(&self) -> String {
-        match (self.databases.is_empty(), self.tables.is_empty()) {
+        let target = self.0.target.clone().unwrap_or_default();
+        match (target.databases.is_empty(), target.tables.is_empty()) {
             (true, true) => String::new(),
-            (false, _) => format!("databases {}", self.databases.join(", ")),
-            (true, false) => format!("tables {}", self.tables.join(", ")),
+            (false, _) => format!("databases {}", target.databases.join(", ")),
+            (true, false) => format!("tables {}", target.tables.join(", ")),
         }
     }
 
     /// Its state, and that there ought to be a newer backup.
     fn told(&self) -> String {
-        let overdue = self.overdue_since.as_ref();
+        let overdue = some(self.0.overdue_since.clone());
         let overdue = overdue.map(|since| format!("OVERDUE since {since}"));
-        let both: Vec<String> = overdue.into_iter().chain(self.state.clone()).collect();
+        let both: Vec<String> = overdue
+            .into_iter()
+            .chain(some(self.0.state.clone()))
+            .collect();
         both.join("; ")
+    }
+
+    fn running(&self) -> String {
+        let jobs: Vec<String> = self.0.running.iter().map(u64::to_string).collect();
+        jobs.join(", ")
     }
 
     /// How long backups are kept.
     fn kept(&self) -> String {
-        let fulls = self.keep_fulls.map(|fulls| format!("{fulls} fulls"));
-        let both: Vec<String> = self.keep.clone().into_iter().chain(fulls).collect();
+        let fulls = (self.0.keep_fulls > 0).then(|| format!("{} fulls", self.0.keep_fulls));
+        let both: Vec<String> = some(self.0.keep.clone()).into_iter().chain(fulls).collect();
         match both.as_slice() {
             [] => "for ever".to_owned(),
             both => both.join(" and "),
@@ -143,44 +60,43 @@ impl ScheduleView {
     }
 
     pub(crate) fn text(&self) -> String {
-        let shown = |text: &Option<String>| text.clone().unwrap_or_default();
-        let stores = self.locality_stores.iter();
+        let stores = BTreeMap::from_iter(&self.0.locality_stores).into_iter();
         let stores: Vec<String> = stores
             .map(|(tier, address)| format!("{tier} in {address}"))
             .collect();
         let stores = stores.join(", ");
-        let history = match self.revision_history {
+        let history = match self.0.revision_history {
             true => "every version",
             false => "",
         };
-        let keys = self.encryption.as_ref();
-        let keys = keys.map(ScheduleKeysView::text).unwrap_or_default();
+        let keys = self.0.keys.as_ref();
+        let keys = keys.map(keys_text).unwrap_or_default();
         sheet([
-            ("schedule", self.id.clone()),
-            ("label", self.label.clone()),
-            ("status", self.status.clone()),
-            ("state", shown(&self.state)),
-            ("next run", shown(&self.next_run)),
-            ("recurs", self.recurrence.clone()),
-            ("takes", self.backup_type.clone()),
-            ("of", self.source.clone()),
+            ("schedule", self.0.id.to_string()),
+            ("label", self.0.label.clone()),
+            ("status", self.0.status.clone()),
+            ("state", self.0.state.clone()),
+            ("next run", self.0.next_run.clone()),
+            ("recurs", self.0.recurrence.clone()),
+            ("takes", self.0.backup_type.clone()),
+            ("of", self.0.source.clone()),
             ("only", self.covers()),
-            ("into", self.into.clone()),
+            ("into", self.0.into.clone()),
             ("stores", stores),
             ("keeps", history.to_owned()),
             ("kept", self.kept()),
             ("encrypted with", keys),
-            ("workers in", shown(&self.execution_locality)),
-            ("pair with", shown(&self.partner)),
-            ("after a failure", self.on_execution_failure.clone()),
-            ("while one runs", self.on_previous_running.clone()),
-            ("created", self.created.clone()),
-            ("last due", shown(&self.last_due)),
-            ("last job", shown(&self.last_job)),
-            ("last expiry", shown(&self.last_expiry)),
-            ("newest backup", shown(&self.newest_backup)),
-            ("overdue since", shown(&self.overdue_since)),
-            ("running", self.running.join(", ")),
+            ("workers in", self.0.execution_locality.clone()),
+            ("pair with", nonzero(self.0.partner)),
+            ("after a failure", self.0.on_execution_failure.clone()),
+            ("while one runs", self.0.on_previous_running.clone()),
+            ("created", self.0.created.clone()),
+            ("last due", self.0.last_due.clone()),
+            ("last job", nonzero(self.0.last_job)),
+            ("last expiry", nonzero(self.0.last_expiry)),
+            ("newest backup", self.0.newest_backup.clone()),
+            ("overdue since", self.0.overdue_since.clone()),
+            ("running", self.running()),
         ])
         .trim_end()
         .to_owned()
@@ -196,7 +112,7 @@ pub(crate) struct SchedulesView {
 impl From<Vec<v1::Schedule>> for SchedulesView {
     fn from(schedules: Vec<v1::Schedule>) -> Self {
         Self {
-            schedules: schedules.into_iter().map(ScheduleView::from).collect(),
+            schedules: schedules.into_iter().map(ScheduleView).collect(),
         }
     }
 }
@@ -217,18 +133,19 @@ impl SchedulesView {
             "state",
         ];
         let mut table = Table::new(&header);
-        for schedule in &self.schedules {
+        for view in &self.schedules {
+            let schedule = &view.0;
             table.row([
-                schedule.id.clone(),
+                schedule.id.to_string(),
                 schedule.label.clone(),
                 schedule.status.clone(),
-                schedule.next_run.clone().unwrap_or_default(),
+                schedule.next_run.clone(),
                 schedule.recurrence.clone(),
                 schedule.backup_type.clone(),
                 schedule.source.clone(),
                 schedule.into.clone(),
-                schedule.running.join(", "),
-                schedule.told(),
+                view.running(),
+                view.told(),
             ]);
         }
         table.to_string()
@@ -238,7 +155,7 @@ impl SchedulesView {
 /// The result of a request.
 #[derive(Debug, Serialize)]
 pub(crate) struct ControlledScheduleView {
-    schedule: Option<ScheduleView>,
+    schedule: Option<v1::Schedule>,
     no_op: bool,
     #[serde(skip)]
     said: String,
@@ -258,7 +175,7 @@ impl ControlledScheduleView {
             _ => format!("schedule {id} is dropped; its backups stay"),
         };
         Self {
-            schedule: answer.schedule.map(ScheduleView::from),
+            schedule: answer.schedule,
             no_op: answer.no_op,
             said,
         }

@@ -5,29 +5,15 @@ use serde::Serialize;
 
 use crate::output::Table;
 
-#[derive(Debug, Serialize)]
-struct UserView {
-    name: String,
-    created: String,
-    changed: String,
-}
-
 /// Users, without anything of their passwords.
 #[derive(Debug, Serialize)]
 pub(crate) struct UsersView {
-    users: Vec<UserView>,
+    users: Vec<v1::User>,
 }
 
 impl From<Vec<v1::User>> for UsersView {
     fn from(users: Vec<v1::User>) -> Self {
-        let view = |user: v1::User| UserView {
-            name: user.name,
-            created: user.created,
-            changed: user.changed,
-        };
-        Self {
-            users: users.into_iter().map(view).collect(),
-        }
+        Self { users }
     }
 }
 

@@ -1,0 +1,112 @@
+//! `Serialize` for the messages that `--json` prints.
+//!
+//! A field appears under its own name and with its own value, unless a rule here applies. A new
+//! field of a listed message therefore appears by itself. A redacted field does not.
+
+use protox::prost_reflect::DescriptorPool;
+use tonic_prost_build::Builder;
+
+use crate::redact::is_redacted;
+
+/// A `serde` attribute, and the fields that it applies to, separated by spaces.
+type Rule = (&'static str, &'static str);
+
+// The functions are in `src/json.rs`.
+const NULL: &str = r#"serialize_with = "crate::json::null_if_default""#;
+const NULL_IF_NEGATIVE: &str = r#"serialize_with = "crate::json::null_if_negative""#;
+const ID: &str = r#"serialize_with = "crate::json::id""#;
+const ID_OR_NULL: &str = r#"serialize_with = "crate::json::id_or_null""#;
+const ID_OR_EMPTY: &str = r#"serialize_with = "crate::json::id_or_empty""#;
+const IDS: &str = r#"serialize_with = "crate::json::ids""#;
+const SORTED: &str = r#"serialize_with = "crate::json::sorted""#;
+const AS_SQL: &str = r#"serialize_with = "crate::json::as_sql""#;
+const INLINE: &str = r#"flatten, serialize_with = "crate::json::or_default""#;
+const IF_SET: &str = r#"skip_serializing_if = "crate::json::is_default""#;
+const SKIP: &str = "skip";
+
+#[rustfmt::skip]
+const MESSAGES: &[(&str, &[Rule])] = &[
+    ("Backup", &[(NULL, "revision_start")]),
+    ("Chain", &[(NULL, "expires kept"), (IF_SET, "backups")]),
+    ("CheckResidencyResponse", &[]),
+    ("ClusterStatusResponse", &[
+        (NULL, "cluster_id leader leader_address ledger_digest"),
+        (SORTED, "settings"),
+        (SKIP, "catching_up foreign_slots"),
+    ]),
+    ("Connection", &[]),
+    ("Coordinator", &[(NULL, "matched_index version silent_since")]),
+    ("ExpiredChain", &[]),
+    ("ExpiringChain", &[(NULL, "end reason")]),
+    ("Fault", &[(NULL, "hint")]),
+    ("Hold", &[(ID, "id"), (ID_OR_EMPTY, "job"), (NULL, "collection chain left_on")]),
+    ("HoldStanding", &[]),
+    ("Job", &[
+        (ID, "id"),
+        (ID_OR_NULL, "hold"),
+        (NULL, "running_status created started finished pause_reason path collection source as_of"),
+        (NULL_IF_NEGATIVE, "eta_seconds"),
+        // The command line adds the age, which is null without a hold.
+        (SKIP, "hold_age_seconds schedule schedule_due waits"),
+    ]),
+    ("JobMember", &[(NULL, "locality")]),
+    ("Layer", &[(NULL, "start"), (ID_OR_NULL, "job"), (SKIP, "files is_read target")]),
+    ("LayerTable", &[(SKIP, "relation")]),
+    ("ListBackupsResponse", &[]),
+    ("Member", &[
+        (NULL, "locality"),
+        // It is redacted for requests, where it may hold a password by mistake.
+        (r#"rename = "address""#, "address"),
+        (IF_SET, "streams bytes_per_second wal_budget"),
+        (SKIP, "clear_password"),
+    ]),
+    ("MemberResidency", &[(NULL, "locality")]),
+    ("RestoredObject", &[]),
+    ("RunningTask", &[(NULL, "relation doing")]),
+    ("Schedule", &[
+        (ID, "id"),
+        (ID_OR_NULL, "partner last_job last_expiry"),
+        (IDS, "running"),
+        (NULL, "next_run state execution_locality last_due keep keep_fulls"),
+        (NULL, "overdue_since newest_backup"),
+        (INLINE, "target"),
+        (SORTED, "locality_stores"),
+        (r#"rename = "encryption""#, "keys"),
+        (AS_SQL, "options"),
+        (SKIP, "waiting"),
+    ]),
+    ("ScheduleKeys", &[(r#"rename = "former_keys_kept""#, "former")]),
+    ("Source", &[(NULL, "registered"), (SKIP, "protection notes")]),
+    ("StoreResidency", &[(NULL, "tier")]),
+    ("SubmitJobResponse", &[(ID, "job"), (NULL, "path")]),
+    ("Target", &[]),
+    ("TaskStep", &[]),
+    ("User", &[]),
+    ("Worker", &[(ID, "incarnation"), (NULL, "locality missing_since")]),
+    ("WrapperKey", &[(NULL, "label kdf")]),
+];
+
+/// Adds the `serde` attributes. Fails if a rule names something that does not exist.
+pub(crate) fn configure(mut builder: Builder, pool: &DescriptorPool) -> Result<Builder, String> {
+    for (name, rules) in MESSAGES {
+        let message = pool.get_message_by_name(&format!("holdfast.v1.{name}"));
+        let message = message.ok_or_else(|| format!("there is no message {name}"))?;
+        let path = format!(".{}", message.full_name());
+        builder = builder.message_attribute(&path, "#[derive(serde::Serialize)]");
+        let mut rules: Vec<Rule> = (rules.iter())
+            .flat_map(|&(rule, fields)| fields.split(' ').map(move |field| (rule, field)))
+            .collect();
+        for field in message.fields() {
+            let place = rules.iter().position(|(_, name)| *name == field.name());
+            let rule = place.map(|place| rules.remove(place).0);
+            if let Some(rule) = rule.or(is_redacted(&field).then_some(SKIP)) {
+                let path = format!("{path}.{}", field.name());
+                builder = builder.field_attribute(path, format!("#[serde({rule})]"));
+            }
+        }
+        if let Some((_, field)) = rules.first() {
+            return Err(format!("{name}.{field} does not exist, or has two rules"));
+        }
+    }
+    Ok(builder)
+}
