@@ -34,7 +34,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         compiler.encode_file_descriptor_set(),
     )?;
 
-    let builder = tonic_prost_build::configure().bytes(".");
+    let builder = tonic_prost_build::configure()
+        .bytes(".")
+        .btree_map("options");
     let builder = json::configure(builder, &pool)?;
     let (builder, debug) = redact::configure(builder, &pool)?;
     std::fs::write(out.join("redacted.rs"), debug)?;

@@ -164,6 +164,7 @@ fn manifest(path: LayerPath, job: u64, end: Hlc) -> Manifest {
         totals: LayerTotals::default(),
         parts: Vec::new(),
         tiers: Vec::new(),
+        options: Default::default(),
     }
 }
 

@@ -90,6 +90,7 @@ fn manifest(path: LayerPath, parent: Option<ParentLayer>, end: Hlc) -> Manifest 
         totals: LayerTotals::default(),
         parts: Vec::new(),
         tiers: Vec::new(),
+        options: Default::default(),
     }
 }
 

@@ -126,6 +126,7 @@ async fn layer(store: &CollectionStore) -> Vec<ManifestEntry> {
         totals: LayerTotals::default(),
         parts: vec![part],
         tiers: Vec::new(),
+        options: Default::default(),
     };
     store.commit_layer(&manifest).await.expect("committed");
     entries

@@ -247,6 +247,7 @@ async fn layer(
         },
         parts,
         tiers: store.location().tiers(),
+        options: Default::default(),
     };
     store.commit_layer(&manifest).await.expect("committed")
 }

@@ -131,6 +131,7 @@ async fn layer(store: &CollectionStore) -> (Layer, Vec<ManifestEntry>) {
         totals: LayerTotals::default(),
         parts: Vec::new(),
         tiers: store.location().tiers(),
+        options: Default::default(),
     };
     let mut entries = Vec::new();
     for (index, (name, place)) in (0u16..).zip(MEMBERS) {

@@ -185,6 +185,7 @@ async fn layer(world: &World, key: &DataKey, second: u64) -> Vec<ManifestEntry> 
         cluster: CLAIM.cluster,
         job: CLAIM.job,
         tiers: Vec::new(),
+        options: Default::default(),
         source: "bank".parse().expect("a name"),
         kind: SourceKind::Postgres,
         path: path.clone(),

@@ -134,6 +134,7 @@ pub(crate) fn manifest_of(
             })
             .collect(),
         tiers: spec.access.tiers(),
+        options: spec.job_options.recorded(),
     }
 }
 
@@ -279,6 +280,7 @@ mod tests {
             totals: LayerTotals::default(),
             parts: Vec::new(),
             tiers: Vec::new(),
+            options: Default::default(),
         }
     }
 

@@ -7,7 +7,7 @@ use holdfast_types::{
     MissingObjects, ParentLayer, Relation, RelationId, RowCount, SourceKind, SourceName, TableName,
     Target, Tier, Timestamp, Window,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One relation as a layer holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,6 +104,8 @@ pub struct Manifest {
     pub parts: Vec<PartRef>,
     /// The tiers whose members' data is in stores of their own, numbered from 1; empty if all is in the default store.
     pub tiers: Vec<Tier>,
+    /// Recorded options of the backup, by name. They only inform: a restore does not need them.
+    pub options: BTreeMap<String, String>,
 }
 
 impl Manifest {

@@ -1,7 +1,7 @@
 //! What a version wrote is read for ever, and written the same today. The bytes of version 1 are in `tests/compat/format-v1/`, and what
 //! version 2 brought (PostgreSQL: its positions, tuple files, and catalog files) is in `tests/compat/format-v2/`;
 //! version 3 brought columns that are recoded in tuple files, in `tests/compat/format-v3/`. `tests/compat/localities-v1/` has the manifest of
-//! a layer in several stores.
+//! a layer in several stores, and `tests/compat/options-v1/` one with recorded options.
 
 #![expect(clippy::disallowed_methods, reason = "fixtures are files")]
 
@@ -297,6 +297,19 @@ fn manifest_of_localities() -> Manifest {
     manifest
 }
 
+fn manifest_with_options() -> Manifest {
+    let options = [
+        ("description", "before the migration"),
+        ("not_yet_known", "1"),
+    ];
+    Manifest {
+        options: options
+            .map(|(name, value)| (name.into(), value.into()))
+            .into(),
+        ..manifest_of_localities()
+    }
+}
+
 fn manifest() -> Manifest {
     let relation = |id, table: &str, created, dropped: Option<u64>, introduced| LayerRelation {
         relation: Relation {
@@ -352,6 +365,7 @@ fn manifest() -> Manifest {
         },
         parts: vec![part_of(&listed()).1.part_ref("77-0.hfp")],
         tiers: Vec::new(),
+        options: Default::default(),
     }
 }
 
@@ -436,6 +450,13 @@ fn catalog_files_of_version_1_are_read() {
 fn manifests_of_several_localities_are_read() {
     let manifest = Manifest::decode(&fixture("localities-v1/MANIFEST")).expect("sound");
     assert_eq!(manifest, manifest_of_localities());
+}
+
+#[test]
+fn manifests_with_options_are_read_and_written() {
+    let bytes = fixture("options-v1/MANIFEST");
+    assert_eq!(Manifest::decode(&bytes), Ok(manifest_with_options()));
+    assert!(manifest_with_options().encode().expect("encodable") == bytes);
 }
 
 /// Not for compressed blocks: another version of the compressor may find other bytes, and that is no other format.

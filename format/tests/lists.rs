@@ -166,6 +166,9 @@ fn manifest_of(kind: SourceKind) -> impl Strategy<Value = Manifest> {
                         store: u16::try_from(entries % (tiers.len() as u64 + 1)).expect("few"),
                     })
                     .collect(),
+                options: (tiers.iter().skip(1))
+                    .map(|tier| (format!("{tier:?}"), "a text".to_owned()))
+                    .collect(),
                 tiers: (tiers.iter())
                     .map(|tier| tier.parse().expect("legal"))
                     .collect(),

@@ -26,8 +26,8 @@ const SKIP: &str = "skip";
 
 #[rustfmt::skip]
 const MESSAGES: &[(&str, &[Rule])] = &[
-    ("Backup", &[(NULL, "revision_start")]),
-    ("Chain", &[(NULL, "expires kept"), (IF_SET, "backups")]),
+    ("Backup", &[(NULL, "revision_start"), (IF_SET, "options")]),
+    ("Chain", &[(NULL, "expires kept"), (IF_SET, "backups options")]),
     ("CheckResidencyResponse", &[]),
     ("ClusterStatusResponse", &[
         (NULL, "cluster_id leader leader_address ledger_digest"),
@@ -50,7 +50,12 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (SKIP, "hold_age_seconds schedule schedule_due waits"),
     ]),
     ("JobMember", &[(NULL, "locality")]),
-    ("Layer", &[(NULL, "start"), (ID_OR_NULL, "job"), (SKIP, "files is_read target")]),
+    ("Layer", &[
+        (NULL, "start"),
+        (ID_OR_NULL, "job"),
+        (IF_SET, "options"),
+        (SKIP, "files is_read target"),
+    ]),
     ("LayerTable", &[(SKIP, "relation")]),
     ("ListBackupsResponse", &[]),
     ("Member", &[

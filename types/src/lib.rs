@@ -26,6 +26,7 @@ mod name_pattern;
 mod option_table;
 mod party;
 mod position;
+mod printable;
 mod restore_options;
 mod row_sum;
 mod schedule;
@@ -66,6 +67,7 @@ pub use name_pattern::NamePattern;
 pub use option_table::{JobOption, ValueKind};
 pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
+pub use printable::printable;
 pub use restore_options::{NEXT_STEP, RestoreOptions};
 pub use row_sum::RowSum;
 pub use schedule::{

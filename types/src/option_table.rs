@@ -2,6 +2,8 @@
 //!
 //! Outside [`JobOptions`], an option is a name and its values as text.
 
+use std::collections::BTreeMap;
+
 use crate::error::{ErrorCode, Fault};
 use crate::interval::parse_interval;
 use crate::job::JobKind::{self, Backup, Restore};
@@ -22,6 +24,8 @@ pub struct JobOption {
     pub jobs: &'static [JobKind],
     /// The only kind of source that supports it, or `None` if all do.
     pub source: Option<SourceKind>,
+    /// Whether the layer's manifest records it. Lists of backups then show it in a column.
+    pub is_recorded: bool,
     /// One line for `--help` and the manual.
     pub help: &'static str,
     field: Field,
@@ -36,6 +40,7 @@ impl JobOption {
             short: None,
             jobs: &[Backup, Restore],
             source: None,
+            is_recorded: false,
             help: "Fail at the first object that cannot be backed up or restored",
             field: Field::Switch(|options| &mut options.strict),
         },
@@ -45,6 +50,7 @@ impl JobOption {
             short: None,
             jobs: &[Backup, Restore],
             source: Some(SourceKind::Postgres),
+            is_recorded: false,
             help: "PostgreSQL: skip databases that match a pattern, as in pg_dump",
             field: Field::Patterns(|options| &mut options.exclude.databases),
         },
@@ -54,6 +60,7 @@ impl JobOption {
             short: Some('N'),
             jobs: &[Backup, Restore],
             source: Some(SourceKind::Postgres),
+            is_recorded: false,
             help: "PostgreSQL: skip schemas that match SCHEMA or DATABASE.SCHEMA",
             field: Field::Patterns(|options| &mut options.exclude.schemas),
         },
@@ -63,6 +70,7 @@ impl JobOption {
             short: Some('T'),
             jobs: &[Backup, Restore],
             source: Some(SourceKind::Postgres),
+            is_recorded: false,
             help: "PostgreSQL: skip tables that match TABLE, SCHEMA.TABLE or DATABASE.SCHEMA.TABLE",
             field: Field::Patterns(|options| &mut options.exclude.tables),
         },
@@ -72,6 +80,7 @@ impl JobOption {
             short: None,
             jobs: &[Backup, Restore],
             source: Some(SourceKind::Postgres),
+            is_recorded: false,
             help: "PostgreSQL: skip roles, memberships and tablespaces",
             field: Field::Globals(Globals::Without),
         },
@@ -81,6 +90,7 @@ impl JobOption {
             short: None,
             jobs: &[Restore],
             source: Some(SourceKind::Postgres),
+            is_recorded: false,
             help: "PostgreSQL: restore only roles, memberships and tablespaces",
             field: Field::Globals(Globals::Only),
         },
@@ -90,6 +100,7 @@ impl JobOption {
             short: None,
             jobs: &[Backup, Restore],
             source: None,
+            is_recorded: false,
             help: "Fail after waiting this long (90min, 2h) for a member, store or worker",
             field: Field::Duration(|options| &mut options.give_up_after),
         },
@@ -124,6 +135,11 @@ impl JobOption {
     /// The options that a kind of job accepts.
     pub fn of(job: JobKind) -> impl Iterator<Item = &'static Self> {
         Self::ALL.iter().filter(move |it| it.jobs.contains(&job))
+    }
+
+    /// The options that manifests record.
+    pub fn recorded() -> impl Iterator<Item = &'static Self> {
+        Self::ALL.iter().filter(|option| option.is_recorded)
     }
 
     /// The option with this name.
@@ -218,6 +234,14 @@ impl JobOptions {
             .iter()
             .map(move |it| (it, it.take(&mut copy)));
         all.filter(|(_, values)| !values.is_empty())
+    }
+
+    /// The options that the manifest records, each as one text.
+    #[must_use]
+    pub fn recorded(&self) -> BTreeMap<String, String> {
+        let recorded = self.values().filter(|(option, _)| option.is_recorded);
+        let texts = recorded.map(|(option, values)| (option.name.to_owned(), values.join(", ")));
+        texts.collect()
     }
 
     /// Replaces the values of one option.

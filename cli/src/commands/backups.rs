@@ -105,6 +105,7 @@ async fn ask(
                 collection: first_and_others(uris).0,
                 backups: ids,
                 revisions: ids,
+                options: true,
             };
             let mut list = api.api().list_backups(request).await?;
             if matches!(api, CollectionApi::Here(_)) {

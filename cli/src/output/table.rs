@@ -1,5 +1,6 @@
 //! Plain tables: aligned columns, no lines, so that `awk` and eyes both like them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Rows under a header.
@@ -27,6 +28,25 @@ impl Table {
                 .map(|cell| if cell.is_empty() { "-".into() } else { cell })
                 .collect(),
         );
+    }
+
+    /// Adds a column for each name that occurs in `rows`, which has one map per row.
+    pub(crate) fn named_columns<'a>(
+        &mut self,
+        rows: impl Iterator<Item = &'a BTreeMap<String, String>>,
+    ) {
+        let maps: Vec<_> = rows.collect();
+        let names: BTreeSet<&String> = maps.iter().flat_map(|map| map.keys()).collect();
+        let mut rows = self.rows.iter_mut();
+        if let Some(header) = rows.next() {
+            header.extend(names.iter().map(|name| name.to_uppercase()));
+        }
+        for (row, map) in rows.zip(maps) {
+            let cells = names
+                .iter()
+                .map(|name| map.get(*name).map_or("-", String::as_str));
+            row.extend(cells.map(str::to_owned));
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -41,6 +41,7 @@ impl ChainsView {
                 retention_text(chain),
             ]);
         }
+        table.named_columns(self.0.chains.iter().map(|chain| &chain.options));
         told(&table)
     }
 
@@ -53,14 +54,15 @@ impl ChainsView {
         });
         let mut backups: Vec<_> = backups.collect();
         backups.sort_by(|(left, _), (right, _)| right.end.cmp(&left.end));
-        for (backup, subdir) in backups {
+        for (backup, subdir) in &backups {
             table.row([
                 backup.id.clone(),
                 backup.end.clone(),
                 backup.revision_start.clone(),
-                subdir.clone(),
+                (*subdir).clone(),
             ]);
         }
+        table.named_columns(backups.iter().map(|(backup, _)| &backup.options));
         told(&table)
     }
 }
@@ -207,6 +209,7 @@ impl ShownChainView {
                 tables.row([layer.end.clone(), table.member.clone(), name, rows, size]);
             }
         }
+        layers.named_columns(self.layers.iter().map(|layer| &layer.options));
         let mut text = format!("{layers}\n");
         if !tables.is_empty() {
             text.push_str(&format!("\n{tables}\n"));
@@ -269,6 +272,26 @@ SUBDIR                END                   LAYERS  EXPIRES  REASON
         assert!(begun.ends_with("job 7 removes what expires"), "{begun}");
         let nothing = ExpiryView::new(v1::ExpireBackupsResponse::default(), false);
         assert_eq!(nothing.text(), "nothing to remove");
+    }
+
+    #[test]
+    fn recorded_options_get_a_column_if_any_backup_has_them() {
+        let mut chains = vec![v1::Chain::default(); 2];
+        let view = |chains: &[v1::Chain]| {
+            ChainsView(v1::ListBackupsResponse {
+                chains: chains.to_vec(),
+            })
+        };
+        assert!(view(&chains).text().contains("KEPT\n"));
+        chains[1].options = [("description".into(), "before v2".into())].into();
+        let text = view(&chains).text();
+        let ends: Vec<_> = text
+            .lines()
+            .filter_map(|it| it.rsplit("  ").next())
+            .collect();
+        assert_eq!(ends, ["DESCRIPTION", "-", "before v2"]);
+        let json = serde_json::json!(view(&chains));
+        assert_eq!(json["chains"][1]["options"]["description"], "before v2");
     }
 
     #[test]

@@ -5,7 +5,8 @@ use holdfast_collection::{BackupId, ChainSummary, CollectionStore, VerifyReport}
 use holdfast_format::{Layer, LayerRelation, Manifest, ManifestEntry, ManifestMember};
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, DatabaseName, ErrorCode, Fault, Findings, HeldRows, Hlc, Position, RelationId,
+    AsOf, DatabaseName, ErrorCode, Fault, Findings, HeldRows, Hlc, LayerPath, Position, RelationId,
+    printable,
 };
 use std::collections::BTreeMap;
 
@@ -48,12 +49,25 @@ pub(super) async fn list(
                 .map(|at| at.to_string())
                 .unwrap_or_default(),
             kept: forecast.kept,
-            backups: Vec::new(),
+            ..v1::Chain::default()
         };
         let mut views: Vec<_> = chains.iter().zip(forecasts).map(view).collect();
+        if request.options {
+            let fulls: Vec<_> = chains
+                .iter()
+                .map(|chain| options_of_full(&store, chain))
+                .collect();
+            let options: Vec<_> = futures::stream::iter(fulls)
+                .buffered(READ_AHEAD)
+                .collect()
+                .await;
+            for (view, options) in views.iter_mut().zip(options) {
+                view.options = options;
+            }
+        }
         if request.backups {
             for (view, chain) in views.iter_mut().zip(&chains) {
-                view.backups = backups(&store, chain, request.revisions).await?;
+                view.backups = backups(&store, chain, &request).await?;
             }
         }
         Ok(v1::ListBackupsResponse { chains: views })
@@ -65,24 +79,50 @@ pub(super) async fn list(
 /// Manifests that are read at once for a list.
 const READ_AHEAD: usize = 16;
 
+/// A manifest's options, safe to print: another program may have written the collection.
+fn options_of(manifest: &Manifest) -> BTreeMap<String, String> {
+    let options = manifest.options.iter();
+    options
+        .map(|(name, value)| (printable(name), printable(value)))
+        .collect()
+}
+
+/// An unreadable manifest gives no options. It must not hide the other chains from the list.
+async fn options_of_full(
+    store: &CollectionStore,
+    chain: &ChainSummary,
+) -> BTreeMap<String, String> {
+    if chain.is_sealed {
+        return BTreeMap::new();
+    }
+    let layer = store.load_layer(&LayerPath::full(&chain.full)).await;
+    layer
+        .map(|layer| options_of(&layer.manifest))
+        .unwrap_or_default()
+}
+
 /// The backups of a chain, oldest first. What ends together is one: a merger, and the last of those it stands for.
 async fn backups(
     store: &CollectionStore,
     chain: &ChainSummary,
-    with_revisions: bool,
+    request: &v1::ListBackupsRequest,
 ) -> Result<Vec<v1::Backup>, Fault> {
-    let with_revisions = with_revisions && !chain.is_sealed;
+    let (with_revisions, with_options) = (request.revisions, request.options);
+    let reads_manifests = (with_revisions || with_options) && !chain.is_sealed;
     let layers = futures::stream::iter(chain.layers.clone());
     let views = layers.map(|(path, end)| async move {
-        let layer = match with_revisions {
+        let layer = match reads_manifests {
             true => store.load_layer_unless_sealed(&path).await?,
             false => None,
         };
-        let since = layer.and_then(|layer| layer.manifest.history_after());
+        let manifest =
+            |is_wanted: bool| layer.as_ref().filter(|_| is_wanted).map(|it| &it.manifest);
+        let since = manifest(with_revisions).and_then(Manifest::history_after);
         Ok::<_, Fault>(v1::Backup {
             id: BackupId::of(&path).to_string(),
             end: show(end),
             revision_start: since.map(show).unwrap_or_default(),
+            options: manifest(with_options).map(options_of).unwrap_or_default(),
         })
     });
     let mut found: Vec<v1::Backup> = views.buffered(READ_AHEAD).try_collect().await?;
@@ -91,6 +131,9 @@ async fn backups(
         // A merger has no history, and what it stands for may.
         if is_same && kept.revision_start.is_empty() {
             kept.revision_start = std::mem::take(&mut same.revision_start);
+        }
+        if is_same {
+            kept.options.append(&mut same.options);
         }
         is_same
     });
@@ -261,6 +304,7 @@ async fn layer_view(
         files: Vec::new(),
         is_read: false,
         target: Some(wire_target(&manifest.target)),
+        options: options_of(manifest),
     })
 }
 

@@ -5,6 +5,7 @@ use holdfast_types::{
     ByteCount, ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath, Locality, ParentLayer,
     Position, Relation, RelationId, RowCount, SourceKind, TableName, Target, Tier, Window,
 };
+use std::collections::BTreeMap;
 
 use super::{LayerRelation, LayerTotals, Manifest, ManifestMember, PartRef};
 use crate::wire::{Decoder, Encoder, corrupted};
@@ -15,6 +16,8 @@ const MAGIC: &[u8; 8] = b"HFMANIF\n";
 const VERSION: u16 = 2;
 /// The flag of a manifest that ends with tiers.
 const WITH_TIERS: u16 = 1;
+/// The flag of a manifest that has recorded options after that.
+const WITH_OPTIONS: u16 = 2;
 const DIGEST_LENGTH: usize = 32;
 const WHAT: &str = "a manifest";
 /// The longest name, path or locality. Databases and tables are the source's to name; PostgreSQL's longest is 63 bytes.
@@ -46,10 +49,9 @@ impl Manifest {
             ));
         }
         let mut encoder = Encoder::default();
-        let flags = match self.tiers.is_empty() {
-            true => 0,
-            false => WITH_TIERS,
-        };
+        let flag = |is_empty: bool, flag: u16| if is_empty { 0 } else { flag };
+        let flags =
+            flag(self.tiers.is_empty(), WITH_TIERS) | flag(self.options.is_empty(), WITH_OPTIONS);
         let kind = self.kind.descriptor();
         encoder.raw(MAGIC).u16(kind.manifest_version).u16(flags);
         encoder.raw(&self.cluster.0).u64(self.job.0);
@@ -84,6 +86,12 @@ impl Manifest {
             Ok(())
         })?;
         self.write_tiers(&mut encoder)?;
+        if !self.options.is_empty() {
+            encoder.list(&Vec::from_iter(&self.options), |encoder, (name, value)| {
+                encoder.text(name).text(value);
+                Ok(())
+            })?;
+        }
         let digest = Digest::of(&encoder.0);
         encoder.digest(&digest);
         if encoder.0.len() as u64 > Self::MAX_LENGTH {
@@ -116,7 +124,7 @@ impl Manifest {
         }
         let version = decoder.u16()?;
         let flags = decoder.u16()?;
-        if !(1..=VERSION).contains(&version) || flags & !WITH_TIERS != 0 {
+        if !(1..=VERSION).contains(&version) || flags & !(WITH_TIERS | WITH_OPTIONS) != 0 {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
@@ -128,6 +136,9 @@ impl Manifest {
         let mut manifest = read_fields(&mut decoder)?;
         if flags & WITH_TIERS != 0 {
             manifest.read_tiers(&mut decoder)?;
+        }
+        if flags & WITH_OPTIONS != 0 {
+            manifest.options = read_options(&mut decoder)?;
         }
         decoder.end()?;
         if version != manifest.kind.descriptor().manifest_version {
@@ -244,7 +255,20 @@ fn read_fields(decoder: &mut Decoder<'_>) -> Result<Manifest, Fault> {
             })
         })?,
         tiers: Vec::new(),
+        options: BTreeMap::new(),
     })
+}
+
+/// Reads options of any name, so that a new option needs no new format.
+fn read_options(decoder: &mut Decoder<'_>) -> Result<BTreeMap<String, String>, Fault> {
+    let options = decoder.list(|decoder| {
+        let name = read_text(decoder)?;
+        Ok((name, decoder.text(MAX_DEFINITION)?.to_owned()))
+    })?;
+    if options.is_empty() || !options.is_sorted_by(|left, right| left.0 < right.0) {
+        return Err(decoder.damaged("its options are missing or out of order"));
+    }
+    Ok(options.into_iter().collect())
 }
 
 #[expect(clippy::ptr_arg, reason = "lists of texts are lists of `String`")]

@@ -1,7 +1,8 @@
 //! SHOW BACKUPS, SHOW BACKUP and ALTER BACKUP.
 
 use holdfast_client::v1;
-use holdfast_types::Timestamp;
+use holdfast_types::{JobOption, Timestamp};
+use std::collections::BTreeMap;
 
 use super::contents::{ChainDefinitions, ExtraColumns, contents};
 use super::{Execution, StatementResult};
@@ -59,6 +60,7 @@ impl Execution<'_> {
             collection,
             backups: by_id,
             revisions: show.has_revision_start,
+            options: !by_id,
         };
         let mut chains = self.api().list_backups(request).await?.chains;
         if by_id {
@@ -83,14 +85,16 @@ impl Execution<'_> {
         chains.sort_by(|left, right| left.subdir.cmp(&right.subdir));
         chains.retain(|chain| between.holds(time_of(&chain.end)));
         for chain in chains {
-            rows.push(vec![
+            let mut row = vec![
                 Value::Text(format!("/{}", chain.subdir)),
                 time(&chain.start),
                 time(&chain.end),
                 Value::count(u64::from(chain.layers)),
                 Value::time(&chain.expires),
                 Value::some_text(chain.kept),
-            ]);
+            ];
+            row.extend(recorded_values(&chain.options));
+            rows.push(row);
         }
         Ok(rows)
     }
@@ -200,6 +204,16 @@ impl Execution<'_> {
     }
 }
 
+/// One value for each option that layers record, as `columns::recorded` names them.
+pub(super) fn recorded_values(options: &BTreeMap<String, String>) -> impl Iterator<Item = Value> {
+    JobOption::recorded().map(|it| {
+        options
+            .get(it.name)
+            .cloned()
+            .map_or(Value::Null, Value::Text)
+    })
+}
+
 /// The instant of a position as the cluster shows it.
 pub(super) fn time_of(text: &str) -> Option<Timestamp> {
     let as_of: holdfast_types::AsOf = text.parse().ok()?;
@@ -290,7 +304,7 @@ fn manifests(shown: v1::ShowBackupResponse, mut rows: Rows) -> Rows {
                 })
             })
             .collect();
-        let manifest = serde_json::json!({
+        let mut manifest = serde_json::json!({
             "path": layer.path,
             "backup_type": layer.backup_type,
             "start_time": layer.start,
@@ -305,6 +319,9 @@ fn manifests(shown: v1::ShowBackupResponse, mut rows: Rows) -> Rows {
             "manifest_digest": layer.manifest_digest,
             "tables": tables,
         });
+        if !layer.options.is_empty() {
+            manifest["options"] = serde_json::json!(layer.options);
+        }
         rows.push(vec![Value::Json(manifest.to_string())]);
     }
     rows

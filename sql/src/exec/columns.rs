@@ -1,5 +1,7 @@
 //! The columns of what statements give: CockroachDB's names and types where it has them.
 
+use holdfast_types::JobOption;
+
 use super::contents::ExtraColumns;
 use super::session::SqlSession;
 use crate::error::SqlError;
@@ -38,15 +40,19 @@ pub(super) fn columns_of(
             }
             fixed(&list)
         }
-        Statement::ShowBackups(_) => fixed(&[
-            ("path", Text),
-            // Ours.
-            ("restorable_from", Time),
-            ("restorable_until", Time),
-            ("layers", Int),
-            ("expires", Time),
-            ("kept", Text),
-        ]),
+        Statement::ShowBackups(_) => {
+            let mut list = vec![
+                ("path", Text),
+                // Ours.
+                ("restorable_from", Time),
+                ("restorable_until", Time),
+                ("layers", Int),
+                ("expires", Time),
+                ("kept", Text),
+            ];
+            list.extend(recorded());
+            fixed(&list)
+        }
         Statement::ShowBackup(show) => Ok(Some(columns_of_backup(show))),
         Statement::CreateSchedule(_) | Statement::AlterSchedule(_) => {
             Ok(Some(columns_of_made_schedules()))
@@ -324,7 +330,13 @@ fn columns_of_backup(show: &ShowBackup) -> Vec<Column> {
     }
     // What only a source with several members has.
     list.push(("member", Text));
+    list.extend(recorded());
     columns(&list)
+}
+
+/// One column for each option that layers record.
+fn recorded() -> impl Iterator<Item = (&'static str, ColumnType)> {
+    JobOption::recorded().map(|option| (option.name, Text))
 }
 
 /// The columns of a query; `with` are the names that are known where it stands.

@@ -6,7 +6,7 @@ use holdfast_client::v1;
 use holdfast_proto::wire_to_fault;
 
 use super::Execution;
-use super::backups::time;
+use super::backups::{recorded_values, time};
 use crate::error::SqlError;
 use crate::rows::{Rows, Value};
 use crate::syntax::ast::{BackupDetail, ShowBackup};
@@ -241,6 +241,7 @@ impl ExtraColumns {
             row.extend(ids(object));
         }
         row.push(Value::text(object.member));
+        row.extend(recorded_values(&layer.options));
         row
     }
 }

@@ -488,6 +488,7 @@ impl ControlApi for FakeCluster {
                     0 => String::new(),
                     _ => "2026-11-23T19:08:00Z".to_owned(),
                 },
+                ..v1::Backup::default()
             };
             let all = (0..count).map(backup);
             all.filter(|_| request.backups).collect()

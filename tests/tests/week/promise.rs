@@ -55,6 +55,7 @@ async fn chains(client: &GrpcClient, source: &Source) -> Vec<v1::Chain> {
         collection: source.collection.clone(),
         backups: true,
         revisions: true,
+        options: true,
     };
     let listed = within(PATIENCE, "backups are listed", || async {
         client.list_backups(request.clone()).await.ok()

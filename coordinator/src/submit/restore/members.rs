@@ -405,6 +405,7 @@ mod tests {
             totals: LayerTotals::default(),
             parts: Vec::new(),
             tiers: Vec::new(),
+            options: Default::default(),
         };
         let plan = RestorePlan {
             at: Hlc::ZERO.into(),

@@ -66,6 +66,7 @@ impl Scene {
             collection: collection.to_owned(),
             backups: true,
             revisions: true,
+            options: true,
         };
         self.api.list_backups(request).await.expect("listed").chains
     }

@@ -195,6 +195,7 @@ impl Collection {
             totals,
             parts: vec![part.await.expect("put")],
             tiers: Vec::new(),
+            options: Default::default(),
         };
         self.store.commit_layer(&manifest).await.expect("commits")
     }
