@@ -71,6 +71,7 @@ impl ScheduleView {
         };
         let keys = self.0.keys.as_ref();
         let keys = keys.map(keys_text).unwrap_or_default();
+        let options = self.0.options.as_ref().and_then(|it| it.read().ok());
         sheet([
             ("schedule", self.0.id.to_string()),
             ("label", self.0.label.clone()),
@@ -85,6 +86,7 @@ impl ScheduleView {
             ("stores", stores),
             ("keeps", history.to_owned()),
             ("kept", self.kept()),
+            ("options", options.unwrap_or_default().given().join(", ")),
             ("encrypted with", keys),
             ("workers in", self.0.execution_locality.clone()),
             ("pair with", nonzero(self.0.partner)),
