@@ -26,6 +26,8 @@ pub struct JobOptions {
     pub give_up_after: Option<Millis>,
     /// Of a restore of tables: what their new names end with, because one of the names that they had is taken.
     pub name_ending: Option<String>,
+    /// Free text that describes a backup. Empty if there is none.
+    pub description: String,
 }
 
 /// Patterns of what is left out, as [`NamePattern`] reads them.
@@ -63,6 +65,7 @@ pub(crate) enum StoredOption {
     NoGlobals,
     GiveUpAfter(Millis),
     NameEnding(String),
+    Description(String),
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -84,6 +87,8 @@ impl From<JobOptions> for Vec<StoredOption> {
             globals,
             options.give_up_after.map(StoredOption::GiveUpAfter),
             options.name_ending.map(StoredOption::NameEnding),
+            (!options.description.is_empty())
+                .then_some(StoredOption::Description(options.description)),
         ];
         all.into_iter().flatten().collect()
     }
@@ -102,6 +107,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::NoGlobals => options.globals = Globals::Without,
                 StoredOption::GiveUpAfter(limit) => options.give_up_after = Some(limit),
                 StoredOption::NameEnding(ending) => options.name_ending = Some(ending),
+                StoredOption::Description(text) => options.description = text,
             }
         }
         options
@@ -244,6 +250,7 @@ mod tests {
             globals: Globals::Without,
             give_up_after: Some(Millis(7_200_000)),
             name_ending: Some("_old".into()),
+            description: "Zoë's".into(),
         }
     }
 
@@ -258,7 +265,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', new_name_if_exists"
         );
     }
 

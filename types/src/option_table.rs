@@ -8,8 +8,12 @@ use crate::error::{ErrorCode, Fault};
 use crate::interval::parse_interval;
 use crate::job::JobKind::{self, Backup, Restore};
 use crate::job_options::{Globals, JobOptions};
+use crate::printable::printable;
 use crate::source::SourceKind;
 use crate::units::Millis;
+
+/// The length limit of a free text, in characters.
+const MAX_TEXT: usize = 256;
 
 /// The definition of one option of backups and restores.
 #[derive(Debug)]
@@ -104,6 +108,16 @@ impl JobOption {
             help: "Fail after waiting this long (90min, 2h) for a member, store or worker",
             field: Field::Duration(|options| &mut options.give_up_after),
         },
+        Self {
+            name: "description",
+            flag: "description",
+            short: None,
+            jobs: &[Backup],
+            source: None,
+            is_recorded: true,
+            help: "One line of free text, shown in lists of jobs and backups",
+            field: Field::Text(|options| &mut options.description),
+        },
     ];
 }
 
@@ -119,6 +133,8 @@ pub enum ValueKind {
     Patterns,
     /// A length of time, such as `2h`.
     Duration,
+    /// One line of free text.
+    Text,
 }
 
 /// Where [`JobOptions`] holds an option.
@@ -129,6 +145,7 @@ enum Field {
     Globals(Globals),
     Patterns(fn(&mut JobOptions) -> &mut Vec<String>),
     Duration(fn(&mut JobOptions) -> &mut Option<Millis>),
+    Text(fn(&mut JobOptions) -> &mut String),
 }
 
 impl JobOption {
@@ -157,6 +174,7 @@ impl JobOption {
             },
             Field::Patterns(_) => ValueKind::Patterns,
             Field::Duration(_) => ValueKind::Duration,
+            Field::Text(_) => ValueKind::Text,
         }
     }
 
@@ -178,6 +196,7 @@ impl JobOption {
             Field::Globals(scope) => (options.globals == scope).then(|| self.switched()),
             Field::Patterns(field) => return std::mem::take(field(options)),
             Field::Duration(field) => field(options).map(Millis::in_words),
+            Field::Text(field) => Some(std::mem::take(field(options))).filter(|it| !it.is_empty()),
         })
     }
 
@@ -207,6 +226,7 @@ impl JobOption {
                 options.exclude.read()?;
             }
             Field::Duration(field) => *field(options) = duration(single()?)?,
+            Field::Text(field) => *field(options) = line(single()?)?,
         }
         Ok(())
     }
@@ -221,7 +241,7 @@ impl JobOption {
             ValueKind::Bool { default: false } => name.to_owned(),
             ValueKind::Bool { default: true } => format!("{name} = false"),
             ValueKind::Patterns => format!("{name} = ({quoted})"),
-            ValueKind::Duration => format!("{name} = {quoted}"),
+            ValueKind::Duration | ValueKind::Text => format!("{name} = {quoted}"),
         }
     }
 }
@@ -304,6 +324,19 @@ fn duration(text: &str) -> Result<Option<Millis>, Fault> {
             Err(invalid(message).hint("write it as 90min, 2h or 3 days"))
         }
     }
+}
+
+fn line(text: &str) -> Result<String, Fault> {
+    let length = text.chars().count();
+    if length > MAX_TEXT {
+        let message = format!("the text has {length} characters, and the limit is {MAX_TEXT}");
+        return Err(invalid(message).hint("shorten it"));
+    }
+    if printable(text) != text {
+        let message = format!("\"{}\" contains a control character", printable(text));
+        return Err(invalid(message).hint("write one line of plain text"));
+    }
+    Ok(text.to_owned())
 }
 
 #[cfg(test)]

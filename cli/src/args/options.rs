@@ -47,6 +47,7 @@ impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {
                 flag.value_name("PATTERN").action(ArgAction::Append)
             }
             ValueKind::Duration => flag.value_name("TIME"),
+            ValueKind::Text => flag.value_name("TEXT"),
         };
         if ALTER && !matches!(option.kind(), ValueKind::Bool { .. }) {
             help += "; replaces the old value, and an empty value restores the default";
@@ -107,6 +108,10 @@ mod tests {
         for (line, expected) in [
             ("holdfast backup s INTO /b", ""),
             (
+                "holdfast backup s INTO /b --description v2",
+                "description = 'v2'",
+            ),
+            (
                 "holdfast backup s INTO /b --no-globals -T a --exclude-table b --strict",
                 "strict, exclude_tables = ('a', 'b'), globals = false",
             ),
@@ -124,6 +129,8 @@ mod tests {
         for line in [
             "holdfast backup s INTO /b --globals-only",
             "holdfast backup s INTO /b --give-up-after soon",
+            "holdfast backup s INTO /b --description a\nb",
+            "holdfast restore /b --description v2",
             "holdfast restore /b --globals-only --no-globals",
             "holdfast restore /b --globals-only --database d",
         ] {

@@ -155,3 +155,47 @@ fn a_schedule_has_its_chain_compacted() {
         scene.handle.shutdown().await;
     });
 }
+
+#[test]
+fn descriptions_are_listed_and_outlive_a_compaction() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let _worker = scene.worker("w", EU, WorkerBehaviour::Diligent(2)).await;
+        let described = |text: &str, request| v1::SubmitBackupRequest {
+            options: Some(v1::JobOptions {
+                given: vec![v1::JobOption {
+                    name: "description".into(),
+                    values: vec![text.into()],
+                }],
+            }),
+            ..request
+        };
+        let refusal = scene.api.submit_backup(described("a\nb", full())).await;
+        assert_eq!(
+            refusal.expect_err("two lines").code,
+            ErrorCode::InvalidArgument
+        );
+        let job = done(&scene, described("first", full())).await;
+        assert!(
+            job.description.ends_with("WITH description = 'first'"),
+            "{job:?}"
+        );
+        done(&scene, incremental()).await;
+        done(&scene, incremental()).await;
+        done(&scene, described("last", incremental())).await;
+        done(&scene, compaction()).await;
+
+        assert_eq!(
+            shown(&scene).await.layers[0].options["description"],
+            "first"
+        );
+        let chain = scene.chains("memory://vault").await.remove(0);
+        assert_eq!(chain.options["description"], "first");
+        let backups = chain.backups.iter();
+        let texts = backups.map(|it| it.options.get("description").map(String::as_str));
+        assert_eq!(
+            Vec::from_iter(texts),
+            [Some("first"), None, None, Some("last")]
+        );
+    });
+}

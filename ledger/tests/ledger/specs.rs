@@ -158,8 +158,7 @@ pub(crate) fn options() -> JobOptions {
             tables: vec!["tmp".to_owned()],
         },
         globals: Globals::Without,
-        give_up_after: None,
-        name_ending: None,
+        ..JobOptions::default()
     }
 }
 

@@ -500,6 +500,7 @@ impl ControlApi for FakeCluster {
             start: end.to_owned(),
             kept: "no schedule removes it".to_owned(),
             backups: backups(end, 30),
+            options: [("description".to_owned(), "weekly".to_owned())].into(),
             ..v1::Chain::default()
         };
         Ok(v1::ListBackupsResponse {

@@ -109,7 +109,9 @@ fn options_of(schedule: &v1::Schedule, is_detached: bool) -> Options {
             ValueKind::Patterns => {
                 OptionValue::Texts(values.into_iter().map(Str::Literal).collect())
             }
-            ValueKind::Duration => OptionValue::Text(Str::Literal(values.concat())),
+            ValueKind::Duration | ValueKind::Text => {
+                OptionValue::Text(Str::Literal(values.concat()))
+            }
         };
         options.set(option.name, value);
     }

@@ -126,7 +126,7 @@ fn with_job_options(job: JobKind, own: &[OptionSpec]) -> &'static [OptionSpec] {
     let shared = JobOption::of(job).map(|shared| match shared.kind() {
         ValueKind::Bool { .. } => option(shared.name, Bool),
         ValueKind::Patterns => option(shared.name, Texts),
-        ValueKind::Duration => option(shared.name, Text),
+        ValueKind::Duration | ValueKind::Text => option(shared.name, Text),
     });
     own.iter().copied().chain(shared).collect::<Vec<_>>().leak()
 }

@@ -16,6 +16,7 @@ fn samples(option: &JobOption) -> (&'static str, &'static str) {
         ValueKind::Bool { default: true } => ("false", "true"),
         ValueKind::Patterns => ("log_*", ""),
         ValueKind::Duration => ("2h", ""),
+        ValueKind::Text => ("before the migration", ""),
     }
 }
 
@@ -57,6 +58,26 @@ fn illegal_values_and_unknown_names_are_refused() {
     assert_eq!(unknown.code, ErrorCode::Unsupported);
     let mut without = with("globals", &["false"]).expect("legal");
     assert!(without.set("globals_only", &["true".to_owned()]).is_err());
+}
+
+#[test]
+fn a_description_is_one_short_line_and_is_recorded() {
+    let longest = "é".repeat(MAX_TEXT);
+    let mut options = with("description", &[&longest]).expect("at the limit");
+    options.strict = true;
+    let expected = [("description".to_owned(), longest.clone())];
+    assert_eq!(options.recorded(), expected.into());
+    for text in [
+        &format!("{longest}e"),
+        "a\nb",
+        "\u{1b}[2J",
+        "a\0",
+        "\u{202e}",
+    ] {
+        let fault = with("description", &[text]).expect_err(text);
+        assert_eq!(fault.code, ErrorCode::InvalidArgument);
+        assert_eq!(printable(&fault.message), fault.message);
+    }
 }
 
 #[test]

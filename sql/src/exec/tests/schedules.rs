@@ -210,3 +210,25 @@ async fn schedules_go_by_their_labels_too() {
         assert!(error.message.contains("weekly"), "{sql}: {error:?}");
     }
 }
+
+#[tokio::test]
+async fn job_options_reach_the_request_by_name() {
+    let scene = Scene::new(FakeCluster::new());
+    for sql in [
+        "BACKUP INTO 'u' WITH description = 'it''s v2', globals = false",
+        "CREATE SCHEDULE FOR BACKUP INTO 'u' WITH description = 'it''s v2', globals = false RECURRING '@daily'",
+        "ALTER BACKUP SCHEDULE 70 SET WITH description = 'it''s v2', SET WITH globals = false",
+    ] {
+        let asked = scene.asks(sql).await;
+        for part in [
+            r#"name: "description", values: ["it's v2"]"#,
+            r#"name: "globals", values: ["false"]"#,
+        ] {
+            assert!(asked.contains(part), "{part}: {asked}");
+        }
+    }
+    let error = scene
+        .error("BACKUP INTO 'u' WITH description = 'a\nb'")
+        .await;
+    assert!(error.message.contains("control character"), "{error:?}");
+}

@@ -225,6 +225,8 @@ async fn backups_are_listed_and_shown_layer_by_layer() {
     assert_eq!(cells(3), [Value::Int(1), Value::Int(1)]);
     assert_eq!(cells(4), [Value::Null, Value::Null]);
     assert_eq!(cells(5)[0], Value::text("no schedule removes it"));
+    assert_eq!(paths.columns[6].name, "description");
+    assert_eq!(cells(6), [Value::text("weekly"), Value::text("weekly")]);
     let paths = scene
         .rows("SELECT path FROM [SHOW BACKUPS IN 'u' NEWER THAN '2026-11-24' OLDER THAN '2026-11-25']")
         .await;
@@ -262,12 +264,12 @@ async fn backups_are_listed_and_shown_layer_by_layer() {
     assert_eq!(
         shown,
         [
-            "- - bank database full - 2026-11-23T19:08:00Z 0 0 - - 0 m0",
-            "bank public accounts table full - 2026-11-23T19:08:00Z 60 6 - - 30 m0",
-            "bank app ledger table full - 2026-11-23T19:08:00Z 40 4 - - 20 m0",
-            "- - bank database incremental 2026-11-23T19:08:00Z 2026-11-23T20:08:00Z 0 0 - - 0 m0",
-            "bank public accounts table incremental 2026-11-23T19:08:00Z 2026-11-23T20:08:00Z 60 6 - - 30 m0",
-            "bank app ledger table incremental 2026-11-23T19:08:00Z 2026-11-23T20:08:00Z 40 4 - - 20 m0",
+            "- - bank database full - 2026-11-23T19:08:00Z 0 0 - - 0 m0 -",
+            "bank public accounts table full - 2026-11-23T19:08:00Z 60 6 - - 30 m0 -",
+            "bank app ledger table full - 2026-11-23T19:08:00Z 40 4 - - 20 m0 -",
+            "- - bank database incremental 2026-11-23T19:08:00Z 2026-11-23T20:08:00Z 0 0 - - 0 m0 -",
+            "bank public accounts table incremental 2026-11-23T19:08:00Z 2026-11-23T20:08:00Z 60 6 - - 30 m0 -",
+            "bank app ledger table incremental 2026-11-23T19:08:00Z 2026-11-23T20:08:00Z 40 4 - - 20 m0 -",
         ]
     );
     let (_, notices) = scene.run_with("SHOW BACKUP FROM LATEST IN 'u'", &[]).await;
