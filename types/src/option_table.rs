@@ -9,7 +9,7 @@ use crate::interval::parse_interval;
 use crate::job::JobKind::{self, Backup, Restore};
 use crate::job_options::{Globals, JobOptions};
 use crate::printable::printable;
-use crate::source::SourceKind;
+use crate::source_kind::{SourceDescriptor, SourceKind};
 use crate::units::Millis;
 
 /// The length limit of a free text, in characters.
@@ -26,8 +26,8 @@ pub struct JobOption {
     pub short: Option<char>,
     /// The jobs that accept it. Schedules accept the options of backups.
     pub jobs: &'static [JobKind],
-    /// The only kind of source that supports it, or `None` if all do.
-    pub source: Option<SourceKind>,
+    /// Whether a kind of source supports it.
+    pub sources: fn(&SourceDescriptor) -> bool,
     /// Whether the layer's manifest records it. Lists of backups then show it in a column.
     pub is_recorded: bool,
     /// One line for `--help` and the manual.
@@ -43,7 +43,7 @@ impl JobOption {
             flag: "strict",
             short: None,
             jobs: &[Backup, Restore],
-            source: None,
+            sources: |_| true,
             is_recorded: false,
             help: "Fail at the first object that cannot be backed up or restored",
             field: Field::Switch(|options| &mut options.strict),
@@ -53,7 +53,7 @@ impl JobOption {
             flag: "exclude-database",
             short: None,
             jobs: &[Backup, Restore],
-            source: Some(SourceKind::Postgres),
+            sources: |kind| kind.has_schemas,
             is_recorded: false,
             help: "PostgreSQL: skip databases that match a pattern, as in pg_dump",
             field: Field::Patterns(|options| &mut options.exclude.databases),
@@ -63,7 +63,7 @@ impl JobOption {
             flag: "exclude-schema",
             short: Some('N'),
             jobs: &[Backup, Restore],
-            source: Some(SourceKind::Postgres),
+            sources: |kind| kind.has_schemas,
             is_recorded: false,
             help: "PostgreSQL: skip schemas that match SCHEMA or DATABASE.SCHEMA",
             field: Field::Patterns(|options| &mut options.exclude.schemas),
@@ -73,7 +73,7 @@ impl JobOption {
             flag: "exclude-table",
             short: Some('T'),
             jobs: &[Backup, Restore],
-            source: Some(SourceKind::Postgres),
+            sources: |kind| kind.has_schemas,
             is_recorded: false,
             help: "PostgreSQL: skip tables that match TABLE, SCHEMA.TABLE or DATABASE.SCHEMA.TABLE",
             field: Field::Patterns(|options| &mut options.exclude.tables),
@@ -83,7 +83,7 @@ impl JobOption {
             flag: "no-globals",
             short: None,
             jobs: &[Backup, Restore],
-            source: Some(SourceKind::Postgres),
+            sources: |kind| kind.has_definitions,
             is_recorded: false,
             help: "PostgreSQL: skip roles, memberships and tablespaces",
             field: Field::Globals(Globals::Without),
@@ -93,7 +93,7 @@ impl JobOption {
             flag: "globals-only",
             short: None,
             jobs: &[Restore],
-            source: Some(SourceKind::Postgres),
+            sources: |kind| kind.has_definitions,
             is_recorded: false,
             help: "PostgreSQL: restore only roles, memberships and tablespaces",
             field: Field::Globals(Globals::Only),
@@ -103,7 +103,7 @@ impl JobOption {
             flag: "give-up-after",
             short: None,
             jobs: &[Backup, Restore],
-            source: None,
+            sources: |_| true,
             is_recorded: false,
             help: "Fail after waiting this long (90min, 2h) for a member, store or worker",
             field: Field::Duration(|options| &mut options.give_up_after),
@@ -113,7 +113,7 @@ impl JobOption {
             flag: "description",
             short: None,
             jobs: &[Backup],
-            source: None,
+            sources: |_| true,
             is_recorded: true,
             help: "One line of free text, shown in lists of jobs and backups",
             field: Field::Text(|options| &mut options.description),
@@ -286,7 +286,7 @@ impl JobOptions {
         for (option, values) in self.values() {
             let (context, hint) = if !option.jobs.contains(&job) {
                 (format!("in a {job} job"), "leave the option out")
-            } else if option.source.is_some_and(|only| only != source) {
+            } else if !(option.sources)(source.descriptor()) {
                 let hint = "leave the option out; to select databases or tables, name them";
                 (format!("with a source of kind {source}"), hint)
             } else {
