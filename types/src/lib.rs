@@ -15,6 +15,7 @@ mod error;
 pub mod fail_point;
 mod findings;
 mod ids;
+mod interval;
 mod job;
 mod job_options;
 mod keep;
@@ -22,13 +23,16 @@ mod locality;
 mod lsn;
 mod name_ending;
 mod name_pattern;
+mod option_table;
 mod party;
 mod position;
+mod printable;
 mod restore_options;
 mod row_sum;
 mod schedule;
 mod schedule_keys;
 mod seal;
+mod secret;
 mod settled;
 mod source;
 mod source_kind;
@@ -52,6 +56,7 @@ pub use ids::{
     ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId, RelationId,
     RequestKey, ScheduleId, SourceName, TaskId, WorkerId,
 };
+pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
 pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions};
 pub use keep::{Age, Keep, KeepChange};
@@ -59,8 +64,10 @@ pub use locality::{Locality, LocalityError, Tier};
 pub use lsn::Lsn;
 pub use name_ending::with_ending;
 pub use name_pattern::NamePattern;
+pub use option_table::{JobOption, ValueKind};
 pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
+pub use printable::printable;
 pub use restore_options::{NEXT_STEP, RestoreOptions};
 pub use row_sum::RowSum;
 pub use schedule::{
@@ -69,6 +76,7 @@ pub use schedule::{
 };
 pub use schedule_keys::{FormerKeys, ScheduleKeys};
 pub use seal::SealedBytes;
+pub use secret::Secret;
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};
 pub use source::{
     DatabaseName, MemberLimits, MemberRecord, Relation, SourceRecord, TableName, Target,

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -16,7 +16,6 @@ use super::exchange::{KmsClient, KmsEnvironment, form, refused, request};
 use super::parameters::{Parameters, invalid};
 use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
-use crate::secret::Secret;
 
 const ALGORITHM: &str = "RSA-OAEP-256";
 const API: &str = "api-version=7.4";

@@ -94,7 +94,7 @@ impl FakeCluster {
         self.note(("at", first, more));
     }
 
-    /// Members do not show their passwords and limits by themselves.
+    /// Members do not show their passwords by themselves.
     fn note_members(&self, members: &[v1::Member]) {
         for member in members {
             let mut asked = locked(&self.asked);
@@ -488,6 +488,7 @@ impl ControlApi for FakeCluster {
                     0 => String::new(),
                     _ => "2026-11-23T19:08:00Z".to_owned(),
                 },
+                ..v1::Backup::default()
             };
             let all = (0..count).map(backup);
             all.filter(|_| request.backups).collect()
@@ -499,6 +500,7 @@ impl ControlApi for FakeCluster {
             start: end.to_owned(),
             kept: "no schedule removes it".to_owned(),
             backups: backups(end, 30),
+            options: [("description".to_owned(), "weekly".to_owned())].into(),
             ..v1::Chain::default()
         };
         Ok(v1::ListBackupsResponse {
