@@ -39,12 +39,8 @@ fn describe(action: &Action) -> Option<String> {
     let text = match action {
         Action::Batch(actions) => return actions.iter().find_map(describe),
         Action::RegisterSource { source } => format!("source {} registered", source.name),
-        Action::UpdateSource { source } => format!("source {} changed", source.name),
-        Action::DropSource { source } => format!("source {source} dropped"),
-        Action::ChangeSource { source, record } => match record {
-            Some(_) => format!("source {source} changed"),
-            None => format!("source {source} dropped"),
-        },
+        Action::UpdateSource { source, .. } => format!("source {} changed", source.name),
+        Action::DropSource { source, .. } => format!("source {source} dropped"),
         Action::SetSetting { name, value } => format!("setting {name} set to {value}"),
         Action::SubmitJob {
             job, spec, request, ..
@@ -73,10 +69,9 @@ fn describe(action: &Action) -> Option<String> {
             let label = schedule.label.escape_debug();
             format!("schedule {} ({label}) created", schedule.full)
         }
-        Action::AlterSchedule { schedule, .. }
-        | Action::KeepChains { schedule, .. }
-        | Action::SetScheduleOptions { schedule, .. }
-        | Action::PlaceSchedule { schedule, .. } => format!("schedule {schedule} changed"),
+        Action::AlterSchedule { schedule, .. } | Action::KeepChains { schedule, .. } => {
+            format!("schedule {schedule} changed")
+        }
         Action::ControlSchedule { schedule, verb } => {
             let done = match verb {
                 ScheduleVerb::Pause => "paused",

@@ -278,6 +278,9 @@ fn members() -> Vec<MemberRecord> {
 
 fn set_up() -> Cluster {
     let mut cluster = Cluster::default();
+    cluster.apply(Action::RaiseLevel {
+        level: holdfast_ledger::COMMAND_LEVEL,
+    });
     cluster.apply(Action::RegisterSource {
         source: SourceRecord {
             name: "app".parse().expect("a name"),

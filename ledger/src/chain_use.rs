@@ -61,7 +61,7 @@ impl Job {
 
     /// The chains that it has to do with and that are still there.
     fn chains_in_use(&self) -> impl Iterator<Item = &str> {
-        (self.spec.chains()).filter(|chain| !self.expired.contains_key(*chain))
+        (self.spec.chains()).filter(|chain| !self.expired().contains_key(*chain))
     }
 
     /// Whether it is to remove a chain, and has not done so yet.

@@ -1,25 +1,38 @@
-//! The versioned encoding of commands and outcomes: a version (u16, little endian), then the postcard encoding of the value.
+//! The encoding of records: commands, outcomes and the sections of snapshots.
 //!
-//! We write the newest version and read all that were ever written; `tests/compat/` keeps a fixture of each.
+//! A record is a version (u16, little endian) and a value. Version 1 is positional (postcard).
+//! Version 2 is tagged: MessagePack with the names of fields and variants. Both are read for ever,
+//! and `tests/compat/` has fixtures of each.
+//!
+//! A command or outcome is written in version 1 if that can express it, and in version 2 otherwise.
+//! Its bytes therefore depend only on its value, which the chain digest relies on.
 
 use std::cell::Cell;
 
 use holdfast_types::{ErrorCode, Fault};
+use postcard::ser_flavors::Size;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::command::{Action, Command};
 use crate::outcome::Outcome;
+use crate::version_1;
 
-/// The version of commands that is written.
-pub const COMMAND_VERSION: u16 = 1;
-/// The version of outcomes that is written.
-pub const OUTCOME_VERSION: u16 = 1;
+const POSITIONAL: u16 = 1;
+const TAGGED: u16 = 2;
+
+/// The deepest nesting that is read in a tagged record. It protects the stack.
+const MAX_DEPTH: usize = 64;
+
+const UPGRADE: &str = "run the newest release on every coordinator";
 
 /// Encodes a command.
 #[must_use]
 pub fn encode_command(command: &Command) -> Vec<u8> {
-    encode(COMMAND_VERSION, command)
+    match version_1::has_variant(&command.action) {
+        true => encode(command),
+        false => encode_tagged(command),
+    }
 }
 
 /// Decodes a command.
@@ -27,13 +40,13 @@ pub fn encode_command(command: &Command) -> Vec<u8> {
 /// # Errors
 /// [`ErrorCode::Corrupted`] for bytes that are not a command, [`ErrorCode::Unsupported`] for a newer version's.
 pub fn decode_command(bytes: &[u8]) -> Result<Command, Fault> {
-    decode(COMMAND_VERSION, "command", bytes)
+    decode("command", bytes)
 }
 
 /// Encodes an outcome.
 #[must_use]
 pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
-    encode(OUTCOME_VERSION, outcome)
+    encode(outcome)
 }
 
 /// Decodes an outcome.
@@ -41,55 +54,93 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 /// # Errors
 /// [`ErrorCode::Corrupted`] for bytes that are not an outcome, [`ErrorCode::Unsupported`] for a newer version's.
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, Fault> {
-    decode(OUTCOME_VERSION, "outcome", bytes)
+    decode("outcome", bytes)
 }
 
-fn encode<T: Serialize>(version: u16, value: &T) -> Vec<u8> {
-    append(value, version.to_le_bytes().to_vec())
+/// Encodes a record: positional, unless an added field has a value.
+pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+    positional(value, POSITIONAL.to_le_bytes().to_vec()).unwrap_or_else(|| encode_tagged(value))
 }
 
-/// Appends the encoding of a value.
-pub(crate) fn append<T: Serialize>(value: &T, bytes: Vec<u8>) -> Vec<u8> {
+/// Encodes a record in version 2.
+pub(crate) fn encode_tagged<T: Serialize>(value: &T) -> Vec<u8> {
+    let mut bytes = TAGGED.to_le_bytes().to_vec();
+    // The helpers in `added` recognise a tagged encoding by the human-readable flag.
+    let mut serializer = rmp_serde::Serializer::new(&mut bytes)
+        .with_struct_map()
+        .with_human_readable();
     // Writing to memory cannot fail, and every type here is plain data of known length.
-    postcard::to_extend(value, bytes).expect("plain data is always encodable")
+    (value.serialize(&mut serializer)).expect("plain data is always encodable");
+    bytes
 }
 
-fn decode<T: DeserializeOwned>(newest: u16, what: &str, bytes: &[u8]) -> Result<T, Fault> {
+/// Appends a positional value without a version. Returns `None` if an added field has a value.
+pub(crate) fn positional<T: Serialize>(value: &T, bytes: Vec<u8>) -> Option<Vec<u8>> {
+    postcard::to_extend(value, bytes).ok()
+}
+
+/// Whether [`positional`] would succeed. It allocates nothing.
+pub(crate) fn is_positional<T: Serialize>(value: &T) -> bool {
+    postcard::serialize_with_flavor(value, Size::default()).is_ok()
+}
+
+/// Decodes a record of any version. `what` names it in errors.
+pub(crate) fn decode<T: Serialize + DeserializeOwned>(
+    what: &str,
+    bytes: &[u8],
+) -> Result<T, Fault> {
     let Some((version, payload)) = bytes.split_first_chunk::<2>() else {
-        return Err(Fault::new(
-            ErrorCode::Corrupted,
-            format!("the {what} has no version"),
-        ));
+        return Err(corrupted(format!("the {what} has no version")));
     };
-    let version = u16::from_le_bytes(*version);
-    if version > newest {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!("the {what} has version {version}, and this build reads up to {newest}"),
-        )
-        .hint("run the newest release on every coordinator"));
-    }
-    if version == 0 {
-        return Err(Fault::new(
-            ErrorCode::Corrupted,
-            format!("the {what} has no known version"),
-        ));
-    }
-    decode_all(payload).map_err(|error| error.context(format_args!("the {what} is damaged")))
+    let value = match u16::from_le_bytes(*version) {
+        POSITIONAL => decode_positional(payload),
+        TAGGED => decode_tagged(payload),
+        0 => return Err(corrupted(format!("the {what} has no known version"))),
+        newer => {
+            let message =
+                format!("the {what} has version {newer}, and this build reads up to {TAGGED}");
+            return Err(Fault::new(ErrorCode::Unsupported, message).hint(UPGRADE));
+        }
+    };
+    value.map_err(|error| error.context(format_args!("the {what} cannot be read")))
 }
 
-/// Decodes a value that fills the bytes.
-pub(crate) fn decode_all<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
-    let corrupted = |what: String| Fault::new(ErrorCode::Corrupted, what);
-    let (value, rest) = postcard::take_from_bytes(bytes).map_err(|error| {
-        // The error names a kind of damage, never content.
-        corrupted(error.to_string())
+/// Decodes a positional value that fills the bytes.
+pub(crate) fn decode_positional<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
+    // The error names a kind of damage, never content.
+    let (value, rest) =
+        postcard::take_from_bytes(bytes).map_err(|error| corrupted(error.to_string()))?;
+    check_end(rest).map(|()| value)
+}
+
+/// Decodes a tagged value that fills the bytes. An unknown field is an error: a coordinator that
+/// ignored it would reach another state than the others.
+fn decode_tagged<T: Serialize + DeserializeOwned>(payload: &[u8]) -> Result<T, Fault> {
+    let mut rest = payload;
+    let mut deserializer = rmp_serde::Deserializer::new(&mut rest).with_human_readable();
+    deserializer.set_max_depth(MAX_DEPTH);
+    // The library's error may quote content, so it is not passed on.
+    let value = T::deserialize(&mut deserializer).map_err(|_| {
+        corrupted("it is damaged, or a newer release wrote it".to_owned()).hint(UPGRADE)
     })?;
-    if rest.is_empty() {
-        Ok(value)
-    } else {
-        Err(corrupted(format!("{} bytes too many", rest.len())))
+    check_end(rest)?;
+    // Serde skips unknown fields silently. If it did, the value encodes to fewer bytes.
+    if encode_tagged(&value).len() < size_of_val(&TAGGED) + payload.len() {
+        let message = "it has a field that this build does not know";
+        return Err(Fault::new(ErrorCode::Unsupported, message).hint(UPGRADE));
     }
+    Ok(value)
+}
+
+fn check_end(rest: &[u8]) -> Result<(), Fault> {
+    match rest.len() {
+        0 => Ok(()),
+        extra => Err(corrupted(format!("{extra} bytes too many"))),
+    }
+}
+
+fn corrupted(what: String) -> Fault {
+    Fault::new(ErrorCode::Corrupted, what)
 }
 
 thread_local! {
@@ -116,7 +167,7 @@ pub(crate) fn flat_batch<'de, D: Deserializer<'de>>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::{ClusterId, Timestamp};
+    use holdfast_types::{ClusterId, Timestamp, added};
 
     fn command(action: Action) -> Command {
         Command {
@@ -141,23 +192,83 @@ mod tests {
 
     #[test]
     fn damage_is_named() {
-        let bytes = encode_command(&command(Action::Batch(Vec::new())));
-        for cut in 0..bytes.len() {
-            let fault = decode_command(&bytes[..cut]).expect_err("cut short");
+        let raise = Action::RaiseLevel { level: 1 };
+        for (actions, version) in [(Vec::new(), 1), (vec![raise], 2)] {
+            let bytes = encode_command(&command(Action::Batch(actions)));
+            assert_eq!(bytes[0], version);
+            for cut in 0..bytes.len() {
+                let fault = decode_command(&bytes[..cut]).expect_err("cut short");
+                assert_eq!(fault.code, ErrorCode::Corrupted);
+            }
+            let mut longer = bytes.clone();
+            longer.push(0);
+            assert_eq!(
+                decode_command(&longer).expect_err("too long").code,
+                ErrorCode::Corrupted
+            );
+            let mut newer = bytes;
+            newer[0] = 200;
+            assert_eq!(
+                decode_command(&newer).expect_err("newer").code,
+                ErrorCode::Unsupported
+            );
+        }
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Old {
+        first: u32,
+        last: u32,
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct New {
+        first: u32,
+        #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+        note: Option<String>,
+        last: u32,
+    }
+
+    fn new(note: Option<&str>) -> Vec<New> {
+        let one = |first| New {
+            first,
+            note: note.map(str::to_owned),
+            last: 9,
+        };
+        vec![one(1), one(2)]
+    }
+
+    #[test]
+    fn an_added_field_with_its_default_changes_no_bytes() {
+        let old = vec![Old { first: 1, last: 9 }, Old { first: 2, last: 9 }];
+        assert_eq!(encode(&new(None)), encode(&old));
+        assert_eq!(encode_tagged(&new(None)), encode_tagged(&old));
+        for bytes in [encode(&old), encode_tagged(&old)] {
+            assert_eq!(decode("record", &bytes), Ok(new(None)));
+        }
+    }
+
+    #[test]
+    fn an_added_field_with_a_value_is_never_lost() {
+        let value = new(Some("secret"));
+        assert_eq!(positional(&value, Vec::new()), None);
+        let bytes = encode(&value);
+        assert_eq!(decode("record", &bytes), Ok(value));
+        let fault = decode::<Vec<Old>>("record", &bytes).expect_err("an unknown field");
+        assert_eq!(fault.code, ErrorCode::Unsupported);
+    }
+
+    #[test]
+    fn deep_tagged_records_do_not_exhaust_the_stack() {
+        // An unknown field that holds a million nested arrays.
+        let mut unknown = b"\x02\x00\x81\xa1x".to_vec();
+        unknown.resize(1_000_000, 0x91);
+        let mut batches = b"\x02\x00\x81\xa6action".to_vec();
+        batches.extend(b"\x81\xa5Batch\x91".repeat(1_000_000));
+        for bytes in [unknown, batches] {
+            let fault = decode_command(&bytes).expect_err("too deep");
             assert_eq!(fault.code, ErrorCode::Corrupted);
         }
-        let mut longer = bytes.clone();
-        longer.push(0);
-        assert_eq!(
-            decode_command(&longer).expect_err("too long").code,
-            ErrorCode::Corrupted
-        );
-        let mut newer = bytes;
-        newer[0] = 200;
-        assert_eq!(
-            decode_command(&newer).expect_err("newer").code,
-            ErrorCode::Unsupported
-        );
     }
 
     #[test]

@@ -3,16 +3,17 @@
 
 use holdfast_types::{
     ByteCount, ClusterId, ConnectionName, ConnectionRecord, ControlVerb, Digest, Epoch, Fault,
-    Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Locality,
-    MemberName, NewSchedule, ObjectRef, Party, PlannedSpan, Relation, RequestKey, RowCount,
-    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName,
-    SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId,
+    Findings, HoldId, Incarnation, JobId, JobSpec, KeepChange, LayerPath, Locality, MemberName,
+    NewSchedule, ObjectRef, Party, PlannedSpan, Relation, RequestKey, RowCount, RunResult,
+    ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName,
+    SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId, added,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::job::ExpiredChain;
+use crate::job_body::ExpiredChain;
 use crate::keep::LastExpiry;
 use crate::settings::Setting;
+use crate::version_1;
 
 /// Which commands this release reads: one more with each release that adds to [`Action`] or [`ReportBody`]. What the leader proposes by itself waits
 /// until every coordinator reads it, see [`Action::RaiseLevel`]; what a person asks for is refused meanwhile, see [`Action::level`].
@@ -44,15 +45,22 @@ pub enum Action {
         /// The source.
         source: SourceRecord,
     },
-    /// Replaces the members of a source; refused while a job works on it.
+    /// Replaces the members of a source.
     UpdateSource {
         /// The source, as it shall be.
         source: SourceRecord,
+        /// Lets members move to other addresses while jobs work on them, and releases the holds on
+        /// the servers that they leave. Without it, the change is refused while a job is at work.
+        #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+        track_moves: bool,
     },
     /// Forgets a source; refused while a job works on it.
     DropSource {
         /// Which.
         source: SourceName,
+        /// Releases the holds that remain on its servers, instead of abandoning them.
+        #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+        track_moves: bool,
     },
     /// Changes a setting; unknown names and values out of range are refused.
     SetSetting {
@@ -282,20 +290,6 @@ pub enum Action {
         /// What came of it.
         result: LastExpiry,
     },
-    /// Gives the backups of a schedule these options, in the place of those that they had.
-    SetScheduleOptions {
-        /// Which; either of a pair.
-        schedule: ScheduleId,
-        /// The options.
-        options: JobOptions,
-    },
-    /// Changes a source, or forgets it. Members may move to other addresses while jobs work on them; holds on the servers that they leave are released there.
-    ChangeSource {
-        /// Which.
-        source: SourceName,
-        /// What it is from now on; `None`: it is forgotten.
-        record: Option<Box<SourceRecord>>,
-    },
     /// A server that a member has left keeps a hold no longer, or is the member's present one under another address.
     FormerHoldReleased {
         /// Which hold.
@@ -304,13 +298,6 @@ pub enum Action {
         member: MemberName,
         /// The address.
         address: String,
-    },
-    /// Says which workers take part in the backups of a schedule, and of its pair, from the next run on.
-    PlaceSchedule {
-        /// Either of a pair.
-        schedule: ScheduleId,
-        /// Those in this locality.
-        locality: Locality,
     },
     /// The leader cannot do something for a job because of somebody who is away, slow or full, or finds no worker for a part of it. Told now
     /// and then for as long as that lasts; the job fails when it has waited for too long.
@@ -333,20 +320,18 @@ pub enum Action {
 }
 
 impl Action {
-    /// Which [`COMMAND_LEVEL`] a coordinator needs to read it, if it is something that a person asks for; 0 for everything else.
+    /// The [`COMMAND_LEVEL`] that every coordinator needs before a user may request this.
     #[must_use]
     pub fn level(&self) -> u32 {
         match self {
             Self::Batch(actions) => actions.iter().map(Self::level).max().unwrap_or(0),
-            Self::ChangeSource { .. }
-            | Self::PlaceSchedule { .. }
-            | Self::SetScheduleOptions { .. } => 1,
-            Self::SubmitJob { spec, .. } => {
-                let options = spec.job_options();
-                u32::from(options.is_some_and(|options| !options.is_default()))
-            }
             Self::SetSetting { name, .. } => u32::from(name == Setting::OutageLimit.name()),
-            _ => 0,
+            // No user requests these.
+            Self::Reports { .. }
+            | Self::FormerHoldReleased { .. }
+            | Self::JobWaits { .. }
+            | Self::RaiseLevel { .. } => 0,
+            _ => u32::from(!version_1::expresses(self)),
         }
     }
 }
@@ -408,6 +393,9 @@ pub enum ReportBody {
     Notes {
         /// What, for people.
         notes: Vec<String>,
+        /// What will be missing at the end of the job, and why.
+        #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+        problems: Vec<String>,
     },
     /// Progress of a verification that has found damage.
     Findings {
@@ -415,13 +403,6 @@ pub enum ReportBody {
         checkpoint: Checkpoint,
         /// The damaged objects in between.
         findings: Findings,
-    },
-    /// As [`Self::Notes`], and what will be missing at the end.
-    Problems {
-        /// Notes of anything else.
-        notes: Vec<String>,
-        /// What is missing, and why.
-        problems: Vec<String>,
     },
     /// Some of the relations that a settling span has found, which are too many for one report. Its last checkpoint brings the rest, and only
     /// then do they count.

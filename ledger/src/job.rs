@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdfast_types::{
-    BackupSpec, ByteCount, Digest, Epoch, Fault, Findings, Hlc, HoldId, JobId, JobKind, JobSpec,
-    JobState, MemberEnd, MemberName, Phase, Relation, RequestKey, RowCount, ScheduledRun, TaskId,
-    Timestamp,
+    BackupSpec, ByteCount, Epoch, Fault, Hlc, HoldId, JobId, JobKind, JobSpec, JobState, MemberEnd,
+    MemberName, Phase, Relation, RequestKey, RowCount, ScheduledRun, TaskId, Timestamp, added,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::command::PartRef;
-use crate::file_list::{FileList, ManifestEntry};
+use crate::job_body::JobBody;
 use crate::job_note::{JobNote, MAX_JOB_NOTES, MAX_JOB_PROBLEMS, Problems, remember};
 use crate::member_state::MemberState;
 use crate::outage::Outage;
@@ -53,37 +51,6 @@ pub struct Transition {
     pub to: JobState,
 }
 
-/// The objects and bytes that the sweep after a job's end removed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SweepTotals {
-    /// Objects.
-    pub objects: u64,
-    /// Their bytes.
-    pub bytes: ByteCount,
-}
-
-/// What the finish task of a restored member found.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FinishResult {
-    /// Index of the member in the job's specification.
-    pub member: u32,
-    /// Rows counted.
-    pub rows: RowCount,
-    /// Their digest.
-    pub fingerprint: Option<Digest>,
-}
-
-/// What became of a chain that was to be removed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct ExpiredChain {
-    /// Objects that are gone.
-    pub objects: u64,
-    /// Their bytes.
-    pub bytes: ByteCount,
-    /// Objects that a store did not let go.
-    pub refused: u64,
-}
-
 /// What a job has done so far. Every count only grows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Counters {
@@ -117,7 +84,7 @@ pub struct Counters {
     pub finishes_done: u32,
 }
 
-/// A job.
+/// A job: the state that all kinds share, and a body for its own kind.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Job {
     pub(crate) id: JobId,
@@ -141,30 +108,16 @@ pub struct Job {
     pub(crate) tasks: TaskTable,
     /// Leases that were revoked when the job failed, until their workers have let go: by task index and epoch.
     pub(crate) lingering: BTreeMap<(u32, Epoch), Lease>,
-    pub(crate) list: FileList,
-    /// Everything that the manifest names is durable: it may be written, or be there already.
-    pub(crate) committing: bool,
-    /// The manifest is durable, and the layer is in the catalogue.
-    pub(crate) committed: bool,
-    pub(crate) finish_results: Vec<FinishResult>,
-    pub(crate) swept: Option<SweepTotals>,
-    /// Of an expiry: the chain that is being removed.
-    pub(crate) expiring: Option<String>,
-    /// Of an expiry: the chains that are removed.
-    pub(crate) expired: BTreeMap<String, ExpiredChain>,
-    /// Of a backup: its layer is in the catalogue no more, for its chain was removed.
-    pub(crate) layer_expired: bool,
+    #[serde(with = "crate::version_1::job_body")]
+    pub(crate) body: JobBody,
     pub(crate) notes: Vec<JobNote>,
     /// Whether there was more to note than is kept.
     pub(crate) notes_left_out: bool,
-    /// Of a verification: what is damaged so far. In a snapshot it has a section of its own, which most jobs do not need.
-    #[serde(skip)]
-    pub(crate) findings: Findings,
-    /// What is missing at its end. In a snapshot it has a section of its own too.
-    #[serde(skip)]
+    /// What is missing at its end.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub(crate) problems: Problems,
-    /// For whom it waits. In a snapshot it has a section of its own too.
-    #[serde(skip)]
+    /// For whom it waits.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub(crate) outages: Vec<Outage>,
 }
 
@@ -293,12 +246,6 @@ impl Job {
         self.notes_left_out
     }
 
-    /// Of a verification: what is damaged, as far as it has looked.
-    #[must_use]
-    pub fn findings(&self) -> &Findings {
-        &self.findings
-    }
-
     /// What is missing at its end, though it went on.
     #[must_use]
     pub fn problems(&self) -> &Problems {
@@ -397,72 +344,6 @@ impl Job {
             .collect()
     }
 
-    /// The durable parts of the file list, in order.
-    #[must_use]
-    pub fn parts(&self) -> &[PartRef] {
-        self.list.parts()
-    }
-
-    /// The part of the file list that is to be written: its number, and its objects in their order.
-    #[must_use]
-    pub fn sealed_part(&self) -> Option<(u32, Arc<Vec<ManifestEntry>>)> {
-        self.list
-            .sealed()
-            .map(|(number, entries)| (number, Arc::clone(entries)))
-    }
-
-    /// Whether everything that the manifest names is durable, so that the manifest may be written or be there already.
-    #[must_use]
-    pub fn is_committing(&self) -> bool {
-        self.committing
-    }
-
-    /// Of an expiry: the chain that is being removed.
-    #[must_use]
-    pub fn expiring(&self) -> Option<&str> {
-        self.expiring.as_deref()
-    }
-
-    /// Of an expiry: the chains that are removed, and what became of each.
-    #[must_use]
-    pub fn expired(&self) -> &BTreeMap<String, ExpiredChain> {
-        &self.expired
-    }
-
-    /// Of an expiry: the chain that is next, or being removed.
-    #[must_use]
-    pub fn next_to_expire(&self) -> Option<&str> {
-        let JobSpec::Expire(spec) = self.spec.as_ref() else {
-            return None;
-        };
-        let mut left = (spec.chains.iter()).filter(|chain| !self.expired.contains_key(*chain));
-        self.expiring().or_else(|| left.next().map(String::as_str))
-    }
-
-    /// Whether its layer was in the catalogue, and was removed from its collection since.
-    #[must_use]
-    pub fn layer_expired(&self) -> bool {
-        self.layer_expired
-    }
-
-    /// Whether its layer is, or was, in the catalogue.
-    #[must_use]
-    pub fn is_committed(&self) -> bool {
-        self.committed
-    }
-
-    /// What the finish tasks of a restore found.
-    #[must_use]
-    pub fn finish_results(&self) -> &[FinishResult] {
-        &self.finish_results
-    }
-
-    /// What the sweep after its end removed.
-    #[must_use]
-    pub fn swept(&self) -> Option<SweepTotals> {
-        self.swept
-    }
-
     /// Leases that were revoked and not yet given back.
     pub fn lingering(&self) -> impl Iterator<Item = (TaskId, Epoch, &Lease)> {
         self.lingering.iter().map(|(&(index, epoch), lease)| {
@@ -481,17 +362,7 @@ impl Job {
 
     /// Whether nobody may be reading, writing or removing for the job.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.tasks.leased().is_empty() && self.lingering.is_empty() && self.expiring.is_none()
-    }
-
-    /// Whether the sweep after its end is pending.
-    pub(crate) fn needs_sweep(&self) -> bool {
-        self.state.is_terminal() && self.kind() == JobKind::Backup && self.swept.is_none()
-    }
-
-    /// Whether it is not known whether the manifest exists: it may have become durable without the ledger having been told.
-    pub(crate) fn may_have_manifest(&self) -> bool {
-        self.committing && !self.committed && self.swept.is_none()
+        self.tasks.leased().is_empty() && self.lingering.is_empty() && self.expiring().is_none()
     }
 
     /// Whether the job may have a pending effect or hold a lease.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::apply::Apply;
 use crate::catalogue::Catalogue;
+use crate::chain_digest;
 use crate::command::Command;
 use crate::effect::Effect;
 use crate::hold::{FormerHold, FormerHoldKey, HoldRecord};
@@ -74,7 +75,8 @@ impl Ledger {
         let outcome = step.perform(&command.action);
         let effects = step.into_effects();
         self.applied = position;
-        self.chain = snapshot::fold_chain(self.chain, position, command, &outcome);
+        self.chain =
+            chain_digest::fold(self.chain, self.command_level, position, command, &outcome);
         (outcome, effects)
     }
 

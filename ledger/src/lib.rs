@@ -20,6 +20,7 @@
 
 mod apply;
 mod catalogue;
+mod chain_digest;
 mod chain_use;
 mod codec;
 mod command;
@@ -28,6 +29,7 @@ mod file_list;
 mod hold;
 pub mod invariants;
 mod job;
+mod job_body;
 mod job_note;
 mod keep;
 mod ledger;
@@ -41,22 +43,19 @@ mod schedule;
 mod settings;
 mod snapshot;
 mod tasks;
+mod version_1;
 mod worker;
 
 pub use catalogue::{Catalogue, LayerRecord};
 pub use chain_use::ChainUse;
-pub use codec::{
-    COMMAND_VERSION, OUTCOME_VERSION, decode_command, decode_outcome, encode_command,
-    encode_outcome,
-};
+pub use codec::{decode_command, decode_outcome, encode_command, encode_outcome};
 pub use command::{Action, COMMAND_LEVEL, Checkpoint, Command, Grant, PartRef, Report, ReportBody};
 pub use effect::Effect;
 pub use file_list::ManifestEntry;
 pub use hold::{ChainHold, FormerHold, HoldRecord};
 pub use invariants::{InvariantId, Violation};
-pub use job::{
-    Counters, ExpiredChain, FailureReason, FinishResult, Job, JobError, SweepTotals, Transition,
-};
+pub use job::{Counters, FailureReason, Job, JobError, Transition};
+pub use job_body::{ExpiredChain, FinishResult, SweepTotals};
 pub use job_note::{JobNote, Problems};
 pub use keep::{KeepRecord, LastExpiry};
 pub use ledger::{Ledger, LogPosition};

@@ -101,7 +101,7 @@ impl Job {
     /// Whether it waits for parties that are away. Any other job rests, or is about to rest or to be undone, or is over.
     #[must_use]
     pub fn may_wait(&self) -> bool {
-        self.state == JobState::Pending || self.state.may_dispatch() || self.expiring.is_some()
+        self.state == JobState::Pending || self.state.may_dispatch() || self.expiring().is_some()
     }
 
     /// Who is to blame for a failure in a part of the job. Without a better knowledge it is the member, or the store if there is none.

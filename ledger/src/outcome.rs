@@ -12,8 +12,8 @@ pub enum Outcome {
     NoOp,
     /// Refused.
     ///
-    /// The text goes into the ledger's digest. Rewording it gives two releases different digests
-    /// for the same log.
+    /// At command level 0 the text enters the chain digest. A reworded message needs a row in
+    /// `version_1::DIGEST_TEXTS`.
     Refused(Fault),
     /// The job that the submission made, or, with the same request key, had made before.
     Job {
@@ -30,6 +30,24 @@ pub enum Outcome {
     Reports(Vec<ReportOutcome>),
     /// The outcome of each part of a batch.
     Batch(Vec<Outcome>),
+}
+
+impl Outcome {
+    /// A copy in which `map` has replaced every fault.
+    pub(crate) fn map_faults(&self, map: fn(&Fault) -> Fault) -> Self {
+        let lease = |lease: &Result<Epoch, Fault>| lease.as_ref().copied().map_err(map);
+        let report = |report: &ReportOutcome| match report {
+            ReportOutcome::Refused(fault) => ReportOutcome::Refused(map(fault)),
+            ReportOutcome::Accepted | ReportOutcome::Stale => report.clone(),
+        };
+        match self {
+            Self::Refused(fault) => Self::Refused(map(fault)),
+            Self::Leases(leases) => Self::Leases(leases.iter().map(lease).collect()),
+            Self::Reports(reports) => Self::Reports(reports.iter().map(report).collect()),
+            Self::Batch(parts) => Self::Batch(parts.iter().map(|it| it.map_faults(map)).collect()),
+            Self::Done | Self::NoOp | Self::Job { .. } | Self::State(_) => self.clone(),
+        }
+    }
 }
 
 /// What became of a worker's report.

@@ -94,10 +94,10 @@ pub(crate) fn pending_for_job(job: &Job, effects: &mut Vec<Effect>) {
             if job.has_ready() {
                 effects.push(Effect::Dispatch { job: id });
             }
-            if let Some((part, _)) = job.list.sealed() {
+            if let Some((part, _)) = job.sealed_part() {
                 effects.push(Effect::WritePart { job: id, part });
             }
-            if job.committing && !job.committed {
+            if job.is_committing() && !job.is_committed() {
                 effects.push(Effect::CommitLayer { job: id });
             }
             if let (Phase::Finishing, Some(chain)) = (job.phase, job.next_to_expire()) {

@@ -164,7 +164,7 @@ pub(crate) fn fraction_millionths(job: &Job) -> u32 {
     } else if let JobSpec::Expire(spec) = job.spec.as_ref() {
         // One more than there are chains, so that the whole is reached by success alone.
         let total = spec.chains.len() as u64 + 1;
-        share(WHOLE_MILLIONTHS, job.expired.len() as u64, total)
+        share(WHOLE_MILLIONTHS, job.expired().len() as u64, total)
     } else {
         match job.phase {
             Phase::Planning => 0,

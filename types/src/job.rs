@@ -127,15 +127,15 @@ impl IllegalTransition {
         let state = self.state;
         match self.event {
             JobEvent::Control(ControlVerb::Pause) => {
-                format!("job with status {state} cannot be requested to be paused")
+                format!("cannot pause a job in state {state}")
             }
             JobEvent::Control(ControlVerb::Resume) => {
-                format!("job with status {state} cannot be resumed")
+                format!("cannot resume a job in state {state}")
             }
             JobEvent::Control(ControlVerb::Cancel) => {
-                format!("job with status {state} cannot be requested to be canceled")
+                format!("cannot cancel a job in state {state}")
             }
-            event => format!("job with status {state} does not allow {event:?}"),
+            event => format!("a job in state {state} does not allow {event:?}"),
         }
     }
 }

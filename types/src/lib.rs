@@ -6,6 +6,7 @@
 #![warn(missing_debug_implementations)]
 
 mod access;
+pub mod added;
 mod aws_partition;
 mod aws_role;
 mod chain_key;

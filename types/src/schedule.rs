@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::access::CollectionAccess;
+use crate::added;
 use crate::error::{ErrorCode, Fault};
 use crate::ids::{JobId, SourceName};
 use crate::job_options::JobOptions;
@@ -30,8 +31,8 @@ pub struct BackupTemplate {
     pub execution_locality: Locality,
     /// What chains are encrypted with that begin from now on; `None`: they are not.
     pub keys: Option<ScheduleKeys>,
-    /// Further options of the backups. The ledger stores them beside the schedule.
-    #[serde(skip)]
+    /// Further options of the backups.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub job_options: JobOptions,
 }
 
@@ -214,6 +215,12 @@ pub struct ScheduleChange {
     pub on_previous: Option<OnPrevious>,
     /// What the chains that begin from now on are encrypted with.
     pub keys: Option<ScheduleKeys>,
+    /// The locality of the workers that run the backups.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub execution_locality: Option<Locality>,
+    /// The options of the backups. They replace all earlier ones.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub job_options: Option<JobOptions>,
 }
 
 /// Whether a schedule of fulls has one of incrementals.

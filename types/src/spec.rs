@@ -332,6 +332,9 @@ impl Serialize for JobSpec {
             Self::CheckFiles(spec) => {
                 serializer.serialize_newtype_variant(name, 4, "CheckFiles", spec)
             }
+            Self::Backup(_) | Self::Restore(_) if !serializer.is_human_readable() => Err(
+                serde::ser::Error::custom("job options need a tagged encoding"),
+            ),
             Self::Backup(spec) => {
                 let with = (spec, &spec.job_options);
                 serializer.serialize_newtype_variant(name, 5, "BackupWith", &with)

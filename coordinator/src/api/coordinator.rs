@@ -333,9 +333,9 @@ impl ControlApi for Coordinator {
             .filter(|member| !member.clear_password)
             .map(|member| member.name.clone())
             .collect();
-        let change = |source: SourceRecord| Action::ChangeSource {
-            source: source.name.clone(),
-            record: Some(Box::new(source)),
+        let change = |source: SourceRecord| Action::UpdateSource {
+            source,
+            track_moves: true,
         };
         let mut view = self.change_source(request, before.as_ref(), change).await?;
         if let Some(before) = &before {
@@ -346,8 +346,10 @@ impl ControlApi for Coordinator {
 
     async fn drop_source(&self, name: &str) -> Result<(), Fault> {
         let source: SourceName = name.parse()?;
-        let record = None;
-        let forget = Action::ChangeSource { source, record };
+        let forget = Action::DropSource {
+            source,
+            track_moves: true,
+        };
         self.core.replica.make(forget).await
     }
 

@@ -369,10 +369,7 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
             }
         }
         LeaseReportBody::Done { rows, fingerprint } => ReportBody::Done { rows, fingerprint },
-        LeaseReportBody::Notes { notes, problems } if problems.is_empty() => {
-            ReportBody::Notes { notes }
-        }
-        LeaseReportBody::Notes { notes, problems } => ReportBody::Problems { notes, problems },
+        LeaseReportBody::Notes { notes, problems } => ReportBody::Notes { notes, problems },
         LeaseReportBody::Held { relations } => ReportBody::Held { relations },
         LeaseReportBody::Released => ReportBody::Released,
         LeaseReportBody::Failed { fault } if core.replica.is_upgraded() => ReportBody::FailedBy {

@@ -63,14 +63,6 @@ pub(crate) async fn alter(
         let moved = submit::read_template(core, backup, true).await?;
         change.collection = Some((moved.collection, moved.access));
     }
-    let action = Action::AlterSchedule {
-        schedule: id,
-        change: Box::new(change),
-    };
-    let keep = Action::KeepChains {
-        schedule: id,
-        change: keep,
-    };
     let place = request.execution_locality.as_deref();
     let place = place.map(|text| {
         text.parse::<Locality>().map_err(|error| {
@@ -80,27 +72,22 @@ pub(crate) async fn alter(
             )
         })
     });
-    let place = place.transpose()?.map(|locality| Action::PlaceSchedule {
-        schedule: id,
-        locality,
-    });
-    let mut further: Vec<Action> = place.into_iter().collect();
+    change.execution_locality = place.transpose()?;
     if request.options.is_some() {
         let options = submit::job_options(request.options)?;
         let source = &full.template.source;
         (core.replica).read(|ledger| submit::check_options_of(ledger, source, &options))?;
-        further.push(Action::SetScheduleOptions {
-            schedule: id,
-            options,
-        });
+        change.job_options = Some(options);
     }
+    let action = Action::AlterSchedule {
+        schedule: id,
+        change: Box::new(change),
+    };
+    let keep = Action::KeepChains {
+        schedule: id,
+        change: keep,
+    };
     if let Outcome::Refused(fault) = first_of(core, vec![action, keep]).await? {
-        return Err(fault);
-    }
-    // A batch carries out what follows a refusal, so these wait for the first ones.
-    if !further.is_empty()
-        && let Outcome::Refused(fault) = first_of(core, further).await?
-    {
         return Err(fault);
     }
     let pair = core

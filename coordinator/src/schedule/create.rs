@@ -98,7 +98,6 @@ pub(crate) async fn create(
         .map(|(id, _)| *id)
         .chain([full])
         .collect();
-    let options = template.job_options.clone();
     let schedule = NewSchedule {
         label,
         template,
@@ -120,14 +119,7 @@ pub(crate) async fn create(
         schedule: full,
         change: keep,
     };
-    let mut actions = vec![action, keep];
-    if !options.is_default() {
-        actions.push(Action::SetScheduleOptions {
-            schedule: full,
-            options,
-        });
-    }
-    match first_of(core, actions).await? {
+    match first_of(core, vec![action, keep]).await? {
         Outcome::Done => Ok(v1::CreateScheduleResponse {
             schedules: views_of(core, &ids).await,
             existed: false,

@@ -1,6 +1,6 @@
 //! The cluster's identity, its settings, and which commands its coordinators read.
 
-use holdfast_types::{ClusterId, ErrorCode, Fault};
+use holdfast_types::{ClusterId, Digest, ErrorCode, Fault};
 
 use super::Apply;
 use crate::outcome::Outcome;
@@ -32,6 +32,10 @@ impl Apply<'_> {
     pub(super) fn raise_level(&mut self, level: u32) -> Outcome {
         if level <= self.ledger.command_level {
             return Outcome::NoOp;
+        }
+        if self.ledger.command_level == 0 {
+            // Releases may have hashed different texts so far. From here on they all agree.
+            self.ledger.chain = Digest::default();
         }
         self.ledger.command_level = level;
         Outcome::Done

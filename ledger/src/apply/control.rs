@@ -49,7 +49,8 @@ impl Apply<'_> {
     pub(super) fn fail_job_command(&mut self, id: JobId, fault: &Fault) -> Result<Outcome, Fault> {
         let job = self.job_mut(id)?;
         // What cannot be removed is not waited for. The chain keeps its mark.
-        let gives_up = job.expiring.take().is_some() && job.state == JobState::CancelRequested;
+        let expiring = job.expiry_mut().and_then(|expiry| expiry.expiring.take());
+        let gives_up = expiring.is_some() && job.state == JobState::CancelRequested;
         if !gives_up {
             self.fail_job(id, fault.clone())?;
         }

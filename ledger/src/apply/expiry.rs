@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_types::{ErrorCode, ExpireSpec, Fault, JobId, JobKind, JobSpec, JobState};
 
 use super::Apply;
-use crate::job::ExpiredChain;
+use crate::job_body::ExpiredChain;
 use crate::outcome::Outcome;
 
 impl Apply<'_> {
@@ -69,17 +69,16 @@ impl Apply<'_> {
         if job.expiring() == Some(chain) {
             return Ok(Outcome::NoOp);
         }
-        let is_next = job.expiring.is_none() && job.next_to_expire() == Some(chain);
-        if job.state != JobState::Running || !is_next {
+        let state = job.state;
+        let is_next = job.expiring().is_none() && job.next_to_expire() == Some(chain);
+        let Some(expiry) = (job.expiry_mut()).filter(|_| state == JobState::Running && is_next)
+        else {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!(
-                    "job {id} ({}): chain '{chain}' is not to be removed now",
-                    job.state
-                ),
+                format!("job {id} ({state}): chain '{chain}' is not to be removed now"),
             ));
-        }
-        job.expiring = Some(chain.to_owned());
+        };
+        expiry.expiring = Some(chain.to_owned());
         self.moved.insert(id);
         Ok(Outcome::Done)
     }
@@ -92,25 +91,26 @@ impl Apply<'_> {
         note: Option<&str>,
     ) -> Result<Outcome, Fault> {
         let job = self.job_mut(id)?;
-        if job.expired.contains_key(chain) {
+        if job.expired().contains_key(chain) {
             return Ok(Outcome::NoOp);
         }
-        if job.expiring() != Some(chain) {
+        let expiry = job.expiry_mut();
+        let Some(expiry) = expiry.filter(|expiry| expiry.expiring.as_deref() == Some(chain)) else {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!("job {id}: chain '{chain}' is not being removed"),
             ));
-        }
-        job.expiring = None;
+        };
+        expiry.expiring = None;
+        expiry.expired.insert(chain.to_owned(), removed);
         job.goes_on(None);
-        job.expired.insert(chain.to_owned(), removed);
         if let Some(note) = note {
             job.note(None, note);
         }
         let collection = job.spec.collection().to_owned();
         for writer in self.ledger.catalogue.remove_chain(&collection, chain) {
-            if let Some(writer) = self.known(writer) {
-                writer.layer_expired = true;
+            if let Some(backup) = self.known(writer).and_then(|job| job.backup_mut()) {
+                backup.layer_expired = true;
             }
         }
         self.moved.insert(id);

@@ -20,7 +20,7 @@ impl Apply<'_> {
     ) -> Result<Outcome, Fault> {
         let limit = self.ledger.settings.get(Setting::PartListThreshold);
         let job = self.job_mut(id)?;
-        if let Some(known) = job.list.parts().get(part as usize) {
+        if let Some(known) = job.parts().get(part as usize) {
             if known == object {
                 return Ok(Outcome::NoOp);
             }
@@ -29,8 +29,9 @@ impl Apply<'_> {
                 format!("job {id}: another object is part {part} of the file list"),
             ));
         }
-        let sealed = job.list.sealed();
-        let Some((_, entries)) = sealed.filter(|(number, _)| *number == part) else {
+        let spec = Arc::clone(&job.spec);
+        let sealed = job.sealed_part().filter(|(number, _)| *number == part);
+        let (Some((_, entries)), Some(backup)) = (sealed, job.backup_mut()) else {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!("job {id}: part {part} of the file list is not to be written"),
@@ -46,10 +47,11 @@ impl Apply<'_> {
                 ),
             ));
         }
-        job.list.written(object.clone());
+        backup.list.written(object.clone());
+        backup
+            .list
+            .seal(limit, limit, |member| spec.store_of(member));
         job.goes_on(None);
-        let spec = Arc::clone(&job.spec);
-        job.list.seal(limit, limit, |member| spec.store_of(member));
         self.moved.insert(id);
         self.settle(id);
         Ok(Outcome::Done)
@@ -64,22 +66,18 @@ impl Apply<'_> {
     ) -> Result<Outcome, Fault> {
         let at = self.at;
         let job = self.job_mut(id)?;
-        if !job.committing {
+        let layer = layer(job, manifest, length, at);
+        let backup = job.backup_mut().filter(|backup| backup.committing);
+        let (Some(layer), Some(backup)) = (layer, backup) else {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!("job {id}: its manifest is not to be written yet"),
             ));
-        }
-        let layer = layer(job, manifest, length, at).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {id} is no backup"),
-            )
-        })?;
-        if job.layer_expired {
+        };
+        if backup.layer_expired {
             return Ok(Outcome::NoOp);
         }
-        if job.committed {
+        if backup.committed {
             let known = self
                 .ledger
                 .catalogue
@@ -94,14 +92,14 @@ impl Apply<'_> {
                 ))
             };
         }
-        if job.swept.is_some() {
+        if backup.swept.is_some() {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!("job {id} was swept: its manifest names objects that are gone"),
             )
             .hint("remove the manifest, or leave it: verify will report the layer as damaged"));
         }
-        job.committed = true;
+        backup.committed = true;
         self.ledger.catalogue.insert(layer);
         self.settle(id);
         Ok(Outcome::Done)

@@ -11,6 +11,7 @@ use holdfast_types::{
 
 use super::Apply;
 use crate::job::FailureReason;
+use crate::job_body::JobBody;
 use crate::member_state::MemberState;
 use crate::settings::Setting;
 
@@ -51,7 +52,7 @@ impl Apply<'_> {
         match job.state {
             // A pause that came while the manifest was being written, and too late: the layer is there, and nothing is left to do.
             JobState::PauseRequested | JobState::Paused
-                if job.committed && job.failure_reason.is_none() =>
+                if job.is_committed() && job.failure_reason.is_none() =>
             {
                 let moved = self.fired(id, JobEvent::Complete);
                 self.end_job(id);
@@ -150,27 +151,27 @@ impl Apply<'_> {
         let Some(job) = self.known(id) else {
             return false;
         };
-        // Of a verification: everything was looked at, and not all of it is sound. It runs, so that it can fail.
-        if let Some(fault) = job.findings.fault() {
-            return self.fail_job(id, fault).is_ok();
-        }
-        let complete = match job.kind() {
-            JobKind::Backup => {
-                let spec = Arc::clone(&job.spec);
-                if job.list.seal(1, limit, |member| spec.store_of(member)) {
+        let spec = Arc::clone(&job.spec);
+        let complete = match &mut job.body {
+            JobBody::Backup(backup) => {
+                if backup.list.seal(1, limit, |member| spec.store_of(member)) {
                     self.moved.insert(id);
                     return false;
                 }
-                if job.list.is_drained() && !job.committing {
-                    job.committing = true;
+                if backup.list.is_drained() && !backup.committing {
+                    backup.committing = true;
                     self.moved.insert(id);
                     return false;
                 }
-                job.committed
+                backup.committed
             }
-            JobKind::Restore => job.tasks.finishes.is_done(),
-            JobKind::Verify => true,
-            JobKind::Expire => job.next_to_expire().is_none(),
+            JobBody::Restore(_) => job.tasks.finishes.is_done(),
+            JobBody::Verify(verify) => match verify.findings.fault() {
+                // Every object was checked, and some are damaged.
+                Some(fault) => return self.fail_job(id, fault).is_ok(),
+                None => true,
+            },
+            JobBody::Expire(_) => job.next_to_expire().is_none(),
         };
         if !complete {
             return false;
@@ -198,7 +199,9 @@ impl Apply<'_> {
         };
         job.tasks.begin_reverting(members);
         // The manifest of a job that was committing may have become durable: then it is that of a layer after all.
-        job.list.clear(job.committing);
+        if let Some(backup) = job.backup_mut() {
+            backup.list.clear(backup.committing);
+        }
         self.moved.insert(id);
     }
 
@@ -217,8 +220,11 @@ impl Apply<'_> {
                 member_state.settled_relations = Arc::default();
             }
             job.tasks = Default::default();
-            job.expiring = None;
-            job.list.clear(true);
+            match &mut job.body {
+                JobBody::Backup(backup) => backup.list.clear(true),
+                JobBody::Expire(expiry) => expiry.expiring = None,
+                JobBody::Restore(_) | JobBody::Verify(_) => {}
+            }
             // What a backup has left is swept first, and for that its manifest is read.
             if job.kind() != JobKind::Backup {
                 job.forget_key();

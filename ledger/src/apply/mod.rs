@@ -83,11 +83,14 @@ impl<'a> Apply<'a> {
             Action::InitCluster { cluster } => self.init_cluster(*cluster),
             Action::SetSetting { name, value } => self.set_setting(name, *value),
             Action::RegisterSource { source } => self.register_source(source),
-            Action::UpdateSource { source } => self.update_source(source),
-            Action::DropSource { source } => self.drop_source(source),
-            Action::ChangeSource { source, record } => {
-                self.change_source(source, record.as_deref())
-            }
+            Action::UpdateSource {
+                source,
+                track_moves,
+            } => self.update_source(source, *track_moves),
+            Action::DropSource {
+                source,
+                track_moves,
+            } => self.drop_source(source, *track_moves),
             Action::FormerHoldReleased {
                 hold,
                 member,
@@ -149,18 +152,12 @@ impl<'a> Apply<'a> {
                 due,
                 result,
             } => self.expiry_begun(*schedule, *due, result),
-            Action::SetScheduleOptions { schedule, options } => {
-                self.set_schedule_options(*schedule, options)
-            }
             Action::DropHold { hold } => self.drop_hold(*hold),
             Action::CreateSchedule {
                 schedule,
                 if_not_exists,
             } => self.create_schedule(schedule, *if_not_exists),
             Action::AlterSchedule { schedule, change } => self.alter_schedule(*schedule, change),
-            Action::PlaceSchedule { schedule, locality } => {
-                self.place_schedule(*schedule, locality)
-            }
             Action::ControlSchedule { schedule, verb } => self.control_schedule(*schedule, *verb),
             Action::PlanSchedule { schedule, next } => self.plan_schedule(*schedule, *next),
             Action::FireSchedule {

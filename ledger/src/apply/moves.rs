@@ -1,51 +1,14 @@
 //! Sources change while holds are on their members' servers. What a member leaves behind is released there.
 
-use std::collections::BTreeSet;
-
-use holdfast_types::{
-    ErrorCode, Fault, HoldId, MemberName, MemberRecord, SourceName, SourceRecord,
-};
+use holdfast_types::{ErrorCode, Fault, HoldId, MemberName, MemberRecord, SourceRecord};
 
 use super::Apply;
-use super::sources::checked;
 use crate::hold::FormerHold;
 use crate::outcome::Outcome;
 
 impl Apply<'_> {
-    /// Changes a source, or forgets it. Members that jobs work on may get another address: their next leases have it.
-    pub(super) fn change_source(
-        &mut self,
-        name: &SourceName,
-        record: Option<&SourceRecord>,
-    ) -> Result<Outcome, Fault> {
-        let before = self.registered(name)?.clone();
-        let Some(record) = record else {
-            self.check_idle(name, "dropped")?;
-            self.check_unscheduled(name)?;
-            self.check_not_held(name)?;
-            self.leave_servers(&before, &[]);
-            self.abandon_holds(name, &BTreeSet::new());
-            self.ledger.sources.remove(name);
-            return Ok(Outcome::Done);
-        };
-        let mut source = checked(record)?;
-        Self::check_kind(&before, &source)?;
-        source.registered_at = before.registered_at;
-        if before == source {
-            return Ok(Outcome::NoOp);
-        }
-        self.check_stays_for_jobs(&source)?;
-        self.check_keeps_held(&source)?;
-        self.leave_servers(&before, &source.members);
-        let members = source.members.iter();
-        let members = members.map(|member| member.name.clone()).collect();
-        self.abandon_holds(name, &members);
-        self.ledger.sources.insert(name.clone(), source);
-        Ok(Outcome::Done)
-    }
-
     /// A job needs its members, and where they are decides which workers and stores it has.
-    fn check_stays_for_jobs(&self, source: &SourceRecord) -> Result<(), Fault> {
+    pub(super) fn check_stays_for_jobs(&self, source: &SourceRecord) -> Result<(), Fault> {
         let stays = |member: &&MemberRecord| {
             let mut members = source.members.iter();
             members.any(|it| it.name == member.name && it.locality == member.locality)
@@ -71,7 +34,7 @@ impl Apply<'_> {
 
     /// Notes the holds that may be on servers which members are no longer reached at. Holds of an `mvcc` store cost nobody's disk without end, and its address
     /// says nothing of which store it is.
-    fn leave_servers(&mut self, before: &SourceRecord, after: &[MemberRecord]) {
+    pub(super) fn leave_servers(&mut self, before: &SourceRecord, after: &[MemberRecord]) {
         let is_reached = |name: &MemberName, address: &str| {
             let mut after = after.iter();
             after.any(|it| it.name == *name && it.address == address)

@@ -32,7 +32,8 @@ use holdfast_types::{
 use super::Apply;
 use crate::command::{Checkpoint, Report, ReportBody};
 use crate::file_list::ManifestEntry;
-use crate::job::{FinishResult, Job};
+use crate::job::Job;
+use crate::job_body::{BackupBody, FinishResult, JobBody};
 use crate::outcome::{Outcome, ReportOutcome};
 use crate::settings::Setting;
 use crate::tasks::{TaskEntry, TaskIndex};
@@ -80,8 +81,7 @@ impl Apply<'_> {
                 | ReportBody::Failed { .. }
                 | ReportBody::FailedBy { .. }
                 | ReportBody::Held { .. }
-                | ReportBody::Notes { .. }
-                | ReportBody::Problems { .. } => ReportOutcome::Stale,
+                | ReportBody::Notes { .. } => ReportOutcome::Stale,
             },
             EpochStatus::Ended if report.body == ReportBody::Released => ReportOutcome::Accepted,
             EpochStatus::Lingering => match report.body {
@@ -99,8 +99,7 @@ impl Apply<'_> {
                 | ReportBody::Checkpoint(_)
                 | ReportBody::Findings { .. }
                 | ReportBody::Held { .. }
-                | ReportBody::Notes { .. }
-                | ReportBody::Problems { .. } => ReportOutcome::Stale,
+                | ReportBody::Notes { .. } => ReportOutcome::Stale,
             },
             EpochStatus::Ended | EpochStatus::Stale => ReportOutcome::Stale,
         }
@@ -121,13 +120,7 @@ impl Apply<'_> {
                 self.settle(task.job);
                 Ok(())
             }
-            (ReportBody::Notes { notes }, _) => {
-                let job = self.job_mut(task.job)?;
-                let member = job.tasks.member(task.index);
-                notes.iter().for_each(|text| job.note(member, text));
-                Ok(())
-            }
-            (ReportBody::Problems { notes, problems }, _) => {
+            (ReportBody::Notes { notes, problems }, _) => {
                 let job = self.job_mut(task.job)?;
                 let member = job.tasks.member(task.index);
                 notes.iter().for_each(|text| job.note(member, text));
@@ -230,9 +223,11 @@ impl Apply<'_> {
         if let Some(job) = self.known(task.job) {
             let member = job.tasks.member(task.index);
             job.goes_on(member);
-            if let Some(TaskIndex::Finish(_)) = job.tasks.locate(task.index) {
+            if let Some(TaskIndex::Finish(_)) = job.tasks.locate(task.index)
+                && let JobBody::Restore(restore) = &mut job.body
+            {
                 job.counters.finishes_done += 1;
-                job.finish_results.push(FinishResult {
+                restore.finish_results.push(FinishResult {
                     member: member.unwrap_or_default(),
                     rows,
                     fingerprint,
@@ -271,8 +266,8 @@ impl Apply<'_> {
             return Ok(());
         }
         credit(job, task.index, checkpoint);
-        if let Some(findings) = findings {
-            job.findings.merge(findings);
+        if let (Some(findings), JobBody::Verify(verify)) = (findings, &mut job.body) {
+            verify.findings.merge(findings);
         }
         let Some(active) = job.tasks.active_mut(task.index) else {
             return Ok(());
@@ -321,12 +316,11 @@ impl Apply<'_> {
             to: entry.to,
             object: entry.object,
         });
-        job.list
-            .add((member, relation, task.index), entries.collect());
-        let spec = Arc::clone(&job.spec);
-        let sealed = (job.list).seal(threshold, threshold, |member| spec.store_of(member));
-        if sealed {
-            self.moved.insert(task.job);
+        if let JobBody::Backup(BackupBody { list, .. }) = &mut job.body {
+            list.add((member, relation, task.index), entries.collect());
+            if list.seal(threshold, threshold, |member| job.spec.store_of(member)) {
+                self.moved.insert(task.job);
+            }
         }
         if let Some(lease) = active.work.lease {
             self.forget_lease(task, &lease);

@@ -1,9 +1,10 @@
 //! What terminal jobs leave behind.
 
-use holdfast_types::{ByteCount, ErrorCode, Fault, JobId, JobKind, Millis};
+use holdfast_types::{ByteCount, ErrorCode, Fault, JobId, Millis};
 
 use super::Apply;
-use crate::job::{Job, SweepTotals};
+use crate::job::Job;
+use crate::job_body::SweepTotals;
 use crate::outcome::Outcome;
 use crate::settings::Setting;
 
@@ -18,16 +19,17 @@ impl Apply<'_> {
         bytes: ByteCount,
     ) -> Result<Outcome, Fault> {
         let job = self.job_mut(id)?;
-        if !job.state.is_terminal() || job.kind() != JobKind::Backup {
+        let state = job.state;
+        let Some(backup) = job.backup_mut().filter(|_| state.is_terminal()) else {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("job {id} ({}) has nothing to sweep", job.state),
+                format!("job {id} ({state}) has nothing to sweep"),
             ));
-        }
-        if job.swept.is_some() {
+        };
+        if backup.swept.is_some() {
             return Ok(Outcome::NoOp);
         }
-        job.swept = Some(SweepTotals { objects, bytes });
+        backup.swept = Some(SweepTotals { objects, bytes });
         job.forget_key();
         self.settle(id);
         Ok(Outcome::Done)

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use holdfast_types::{
-    Cadence, ErrorCode, Fault, JobId, JobOptions, JobSpec, JobState, Locality, NewSchedule,
-    OnPrevious, Pairing, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer,
-    ScheduledRun, SourceName, Timestamp,
+    Cadence, ErrorCode, Fault, JobId, JobSpec, JobState, NewSchedule, OnPrevious, Pairing,
+    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun, SourceName,
+    Timestamp,
 };
 
 use super::Apply;
@@ -141,7 +141,7 @@ impl Apply<'_> {
             ScheduleVerb::RunNow if record.paused => {
                 return Err(Fault::new(
                     ErrorCode::FailedPrecondition,
-                    format!("cannot execute a paused schedule; schedule {id} is paused"),
+                    format!("schedule {id} is paused, so it cannot run now"),
                 )
                 .hint(format!("resume it first: holdfast schedule resume {id}")));
             }
@@ -215,33 +215,6 @@ impl Apply<'_> {
                 // No chain there was begun with them.
                 record.former_keys.clear();
             }
-        }
-        Ok(Outcome::Done)
-    }
-
-    pub(super) fn place_schedule(
-        &mut self,
-        id: ScheduleId,
-        locality: &Locality,
-    ) -> Result<Outcome, Fault> {
-        let (full, incremental) = self.pair_of(id)?;
-        for id in std::iter::once(full).chain(incremental) {
-            let record = self.schedule_mut(id)?;
-            Arc::make_mut(&mut record.template).execution_locality = locality.clone();
-        }
-        Ok(Outcome::Done)
-    }
-
-    /// Both of a pair take them: an incremental covers what its full does.
-    pub(super) fn set_schedule_options(
-        &mut self,
-        id: ScheduleId,
-        options: &JobOptions,
-    ) -> Result<Outcome, Fault> {
-        let (full, incremental) = self.pair_of(id)?;
-        for id in [Some(full), incremental].into_iter().flatten() {
-            let record = self.schedule_mut(id)?;
-            Arc::make_mut(&mut record.template).job_options = options.clone();
         }
         Ok(Outcome::Done)
     }
@@ -444,6 +417,12 @@ fn alter(record: &mut ScheduleRecord, change: &ScheduleChange, cadence: Option<&
     }
     if let Some(history) = change.history {
         template.history = history;
+    }
+    if let Some(locality) = &change.execution_locality {
+        template.execution_locality = locality.clone();
+    }
+    if let Some(options) = &change.job_options {
+        template.job_options = options.clone();
     }
     record.template = Arc::new(template);
     if let Some(keys) = &change.keys {

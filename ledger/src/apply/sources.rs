@@ -24,17 +24,26 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// As [`Apply::change_source`] was before members could move while jobs work on them. Logs that are there have it.
-    pub(super) fn update_source(&mut self, source: &SourceRecord) -> Result<Outcome, Fault> {
+    pub(super) fn update_source(
+        &mut self,
+        source: &SourceRecord,
+        track_moves: bool,
+    ) -> Result<Outcome, Fault> {
         let mut source = checked(source)?;
-        let before = self.registered(&source.name)?;
-        Self::check_kind(before, &source)?;
+        let before = self.registered(&source.name)?.clone();
+        Self::check_kind(&before, &source)?;
         source.registered_at = before.registered_at;
-        if *before == source {
+        if before == source {
             return Ok(Outcome::NoOp);
         }
-        self.check_idle(&source.name, "updated")?;
+        match track_moves {
+            true => self.check_stays_for_jobs(&source)?,
+            false => self.check_idle(&source.name, "updated")?,
+        }
         self.check_keeps_held(&source)?;
+        if track_moves {
+            self.leave_servers(&before, &source.members);
+        }
         let members: BTreeSet<_> = source
             .members
             .iter()
@@ -45,18 +54,24 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// As [`Apply::change_source`] was before holds were released on servers that members have left. Logs that are there have it.
-    pub(super) fn drop_source(&mut self, name: &SourceName) -> Result<Outcome, Fault> {
-        self.registered(name)?;
+    pub(super) fn drop_source(
+        &mut self,
+        name: &SourceName,
+        track_moves: bool,
+    ) -> Result<Outcome, Fault> {
+        let before = self.registered(name)?.clone();
         self.check_idle(name, "dropped")?;
         self.check_unscheduled(name)?;
         self.check_not_held(name)?;
+        if track_moves {
+            self.leave_servers(&before, &[]);
+        }
         self.abandon_holds(name, &BTreeSet::new());
         self.ledger.sources.remove(name);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn check_kind(before: &SourceRecord, source: &SourceRecord) -> Result<(), Fault> {
+    fn check_kind(before: &SourceRecord, source: &SourceRecord) -> Result<(), Fault> {
         if before.kind == source.kind {
             return Ok(());
         }
@@ -86,7 +101,7 @@ impl Apply<'_> {
         })
     }
 
-    pub(super) fn check_idle(&self, name: &SourceName, what: &str) -> Result<(), Fault> {
+    fn check_idle(&self, name: &SourceName, what: &str) -> Result<(), Fault> {
         let busy = self.ledger.unsettled_jobs().find(|job| {
             job.spec.source() == Some(name)
                 && (!job.state.is_terminal() || !job.lingering.is_empty())
@@ -105,7 +120,7 @@ impl Apply<'_> {
     }
 
     /// A member that is taken out could never be told to let go of the history that it keeps for a chain.
-    pub(super) fn check_keeps_held(&self, source: &SourceRecord) -> Result<(), Fault> {
+    fn check_keeps_held(&self, source: &SourceRecord) -> Result<(), Fault> {
         for hold in self.ledger.holds.values() {
             let Some(chain) = &hold.chain else { continue };
             if hold.source != source.name || hold.releasing.is_some() {
@@ -128,7 +143,7 @@ impl Apply<'_> {
     }
 
     /// A source that is forgotten could never be told to let go of the history that it keeps for a chain.
-    pub(super) fn check_not_held(&self, name: &SourceName) -> Result<(), Fault> {
+    fn check_not_held(&self, name: &SourceName) -> Result<(), Fault> {
         let kept = (self.ledger.holds.values())
             .find(|hold| hold.source == *name && hold.chain.is_some() && hold.releasing.is_none());
         match kept {
@@ -145,7 +160,7 @@ impl Apply<'_> {
     }
 
     /// Gives up holds that are being released on members that are no longer there: nobody could ever release them.
-    pub(super) fn abandon_holds(&mut self, source: &SourceName, members: &BTreeSet<MemberName>) {
+    fn abandon_holds(&mut self, source: &SourceName, members: &BTreeSet<MemberName>) {
         let affected: Vec<_> = self
             .ledger
             .holds
@@ -169,7 +184,7 @@ impl Apply<'_> {
 }
 
 /// A source whose members are named once each, in the order of their names.
-pub(super) fn checked(source: &SourceRecord) -> Result<SourceRecord, Fault> {
+fn checked(source: &SourceRecord) -> Result<SourceRecord, Fault> {
     let refuse = |what: String| Err(Fault::new(ErrorCode::InvalidArgument, what));
     let mut source = source.clone();
     if source.members.is_empty() {

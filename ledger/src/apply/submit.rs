@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_types::{
-    AsOf, BackupSpec, ErrorCode, Fault, Findings, Hlc, HoldId, JobId, JobSpec, JobState,
-    MemberRecord, Phase, RequestKey, SourceKind, SourceName,
+    AsOf, BackupSpec, ErrorCode, Fault, Hlc, HoldId, JobId, JobSpec, JobState, MemberRecord, Phase,
+    RequestKey, SourceKind, SourceName,
 };
 
 use super::Apply;
-use crate::file_list::FileList;
 use crate::job::{Counters, Job};
+use crate::job_body::JobBody;
 use crate::job_note::Problems;
 use crate::outcome::Outcome;
 use crate::settings::Setting;
@@ -78,17 +78,9 @@ impl Apply<'_> {
             member_states: Vec::new(),
             tasks: Default::default(),
             lingering: Default::default(),
-            list: FileList::default(),
-            committing: false,
-            committed: false,
-            finish_results: Vec::new(),
-            swept: None,
-            expiring: None,
-            expired: Default::default(),
-            layer_expired: false,
+            body: JobBody::new(spec.kind()),
             notes: Vec::new(),
             notes_left_out: false,
-            findings: Findings::default(),
             problems: Problems::default(),
             outages: Vec::new(),
         };
@@ -279,7 +271,7 @@ impl Apply<'_> {
         if spec.end <= parent.end {
             return refuse(
                 format!(
-                    "AS OF SYSTEM TIME '{}' must be greater than the previous backup's end time '{}'",
+                    "this backup would end at '{}', which is not after the end of the chain at '{}'",
                     AsOf::from(spec.end),
                     AsOf::from(parent.end)
                 ),

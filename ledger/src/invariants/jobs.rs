@@ -3,6 +3,7 @@
 use holdfast_types::{ControlVerb, EventOutcome, JobEvent, JobKind, JobState, Phase};
 
 use super::{InvariantId, Violations};
+use crate::file_list::FileList;
 use crate::job::{Job, MAX_JOB_ERRORS, MAX_TRANSITIONS, Transition};
 use crate::job_note::{MAX_JOB_NOTES, MAX_JOB_PROBLEMS, MAX_NOTE};
 use crate::ledger::Ledger;
@@ -188,10 +189,11 @@ fn check_counters(job: &Job, findings: &mut Violations) {
         );
     }
     let unfinished: u64 = job.tasks.open_entries();
-    let (unsealed, sealed, written) = job.list.counts();
+    let list = job.backup().map(|backup| &backup.list);
+    let (unsealed, sealed, written) = list.map(FileList::counts).unwrap_or_default();
     findings.expect(
         InvariantId::J10,
-        unsealed == job.list.recount()
+        unsealed == list.map_or(0, FileList::recount)
             && unfinished + unsealed + sealed + written == counters.objects,
         || {
             format!(

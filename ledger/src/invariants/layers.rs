@@ -7,22 +7,22 @@ use crate::job::Job;
 use crate::ledger::Ledger;
 
 pub(super) fn check_job(ledger: &Ledger, job: &Job, findings: &mut Violations) {
-    let JobSpec::Backup(spec) = job.spec.as_ref() else {
+    let (JobSpec::Backup(spec), Some(backup)) = (job.spec.as_ref(), job.backup()) else {
         return;
     };
     let id = job.id;
     findings.expect(
         InvariantId::J6,
-        job.state != JobState::Succeeded || job.committed,
+        job.state != JobState::Succeeded || backup.committed,
         || format!("backup job {id} has succeeded without a layer"),
     );
-    if !job.committing {
-        findings.expect(InvariantId::J6, !job.committed, || {
+    if !backup.committing {
+        findings.expect(InvariantId::J6, !backup.committed, || {
             format!("job {id} has a layer before its file list was durable")
         });
         return;
     }
-    let (unsealed, sealed, written) = job.list.counts();
+    let (unsealed, sealed, written) = backup.list.counts();
     findings.expect(
         InvariantId::J6,
         (unsealed, sealed) == (0, 0) && written == job.counters.objects,
@@ -33,7 +33,7 @@ pub(super) fn check_job(ledger: &Ledger, job: &Job, findings: &mut Violations) {
             )
         },
     );
-    if job.committed {
+    if backup.committed {
         findings.expect(
             InvariantId::J12,
             job.cannot_succeed() || job.state == JobState::Succeeded,
@@ -42,7 +42,7 @@ pub(super) fn check_job(ledger: &Ledger, job: &Job, findings: &mut Violations) {
         let layer = ledger.catalogue.layer(&spec.collection, &spec.path);
         findings.expect(
             InvariantId::J6,
-            match job.layer_expired {
+            match backup.layer_expired {
                 true => layer.is_none_or(|layer| layer.job != id),
                 false => layer.is_some_and(|layer| layer.job == id && layer.objects == written),
             },

@@ -4,15 +4,19 @@
 //! Snapshots for raft, the digest of the state, and the state on disk after a log was cut.
 //!
 //! # Format
-//! `HFLEDGER`, version (u16), then sections. A section is: tag (u8), length of its payload (u64), payload (postcard), and the
+//! `HFLEDGER`, version (u16), then sections. A section is: tag (u8), length of its payload (u64), payload, and the
 //! BLAKE3-256 digest of number (u32, counting from 0), tag, length and payload. All integers are little endian. The last
 //! section says how many there were. Sections are at most a few MiB except for what one job's plans describe, so neither side
 //! ever holds the whole.
 //!
+//! In version 1 a payload is a bare positional value. That version is written while the command
+//! level is 0 and it can express the whole state. In version 2 a payload is a record with a version
+//! of its own (see `codec`). It is tagged, except that spans stay positional to save space.
+//!
 //! # Invariants
 //! The bytes are a function of the state: two nodes in the same state write the same ones. What is computed from other state is not
-//! stored. Sections come in one order: head, sources, workers, holds, requests, schedules, their options, layers, connections, users, how long chains are kept, holds on
-//! former servers, the level of commands if there is one, then every job followed by its findings, its problems and whom it waits for, if it has any, and its spans.
+//! stored. Sections come in one order: the head, the records of each kind, then every job followed
+//! by its spans.
 //!
 //! # Concurrency
 //! Written from a clone of the state, which is cheap.
@@ -23,18 +27,15 @@
 mod read;
 mod write;
 
-use holdfast_types::{Digest, Hasher, JobId};
+use holdfast_types::{Digest, Hasher, JobId, added};
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
-use crate::command::Command;
 use crate::ledger::LogPosition;
-use crate::outcome::Outcome;
 
 pub(crate) use write::digest;
 
-/// The version of snapshots that is written.
-pub const SNAPSHOT_VERSION: u16 = 1;
+/// The newest version of snapshots.
+pub const SNAPSHOT_VERSION: u16 = 2;
 
 const MAGIC: &[u8; 8] = b"HFLEDGER";
 
@@ -63,64 +64,44 @@ enum Tag {
     Connections = 10,
     Schedules = 11,
     Users = 12,
+    /// Version 1 only. Later versions store findings in the job.
     Findings = 13,
     Keeps = 14,
-    Problems = 15,
-    ScheduleOptions = 16,
-    FormerHolds = 17,
-    Outages = 18,
-    CommandLevel = 19,
+    FormerHolds = 15,
 }
 
 impl Tag {
-    const ALL: [Self; 19] = [
-        Self::Head,
-        Self::Sources,
-        Self::Workers,
-        Self::Holds,
-        Self::Requests,
-        Self::Layers,
-        Self::Job,
-        Self::Chunks,
-        Self::End,
-        Self::Connections,
-        Self::Schedules,
-        Self::Users,
-        Self::Findings,
-        Self::Keeps,
-        Self::Problems,
-        Self::ScheduleOptions,
-        Self::FormerHolds,
-        Self::Outages,
-        Self::CommandLevel,
+    /// Every tag, with its name in errors.
+    const ALL: [(Self, &str); 15] = [
+        (Self::Head, "head"),
+        (Self::Sources, "sources"),
+        (Self::Workers, "workers"),
+        (Self::Holds, "holds"),
+        (Self::Requests, "request keys"),
+        (Self::Layers, "layers"),
+        (Self::Job, "job"),
+        (Self::Chunks, "spans"),
+        (Self::End, "end"),
+        (Self::Connections, "connections"),
+        (Self::Schedules, "schedules"),
+        (Self::Users, "users"),
+        (Self::Findings, "findings"),
+        (Self::Keeps, "how long chains are kept"),
+        (Self::FormerHolds, "holds on former servers"),
     ];
 
     fn from_byte(byte: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|tag| *tag as u8 == byte)
+        let mut tags = Self::ALL.into_iter().map(|(tag, _)| tag);
+        tags.find(|tag| *tag as u8 == byte)
     }
 
     fn name(self) -> &'static str {
-        match self {
-            Self::Head => "head",
-            Self::Sources => "sources",
-            Self::Workers => "workers",
-            Self::Holds => "holds",
-            Self::Requests => "request keys",
-            Self::Layers => "layers",
-            Self::Job => "job",
-            Self::Chunks => "spans",
-            Self::End => "end",
-            Self::Connections => "connections",
-            Self::Schedules => "schedules",
-            Self::Users => "users",
-            Self::Findings => "findings",
-            Self::Keeps => "how long chains are kept",
-            Self::Problems => "problems",
-            Self::ScheduleOptions => "options of schedules",
-            Self::FormerHolds => "holds on former servers",
-            Self::Outages => "outages",
-            Self::CommandLevel => "level of commands",
-        }
+        let found = Self::ALL.into_iter().find(|(tag, _)| *tag == self);
+        found.map_or("unknown", |(_, name)| name)
+    }
+
+    fn is_in_version_1(self) -> bool {
+        self as u8 <= Self::Keeps as u8
     }
 }
 
@@ -148,6 +129,8 @@ struct HeadSection<S> {
     chain: Digest,
     cluster: Option<holdfast_types::ClusterId>,
     settings: S,
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    command_level: u32,
 }
 
 /// The digest of a section.
@@ -158,15 +141,4 @@ fn section_digest(number: u32, tag: u8, payload: &[u8]) -> Digest {
         .update(&(payload.len() as u64).to_le_bytes())
         .update(payload)
         .finish()
-}
-
-/// The chain digest after one more command.
-pub(crate) fn fold_chain(
-    chain: Digest,
-    position: LogPosition,
-    command: &Command,
-    outcome: &Outcome,
-) -> Digest {
-    let bytes = codec::append(&(position, command, outcome), chain.0.to_vec());
-    Digest::of(&bytes)
 }

@@ -4,9 +4,10 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use holdfast_types::{
-    ConnectionRecord, ErrorCode, Fault, Findings, JobId, JobOptions, RequestKey, ScheduleId,
-    SourceRecord, UserRecord,
+    ConnectionRecord, ErrorCode, Fault, Findings, JobId, RequestKey, SourceRecord, UserRecord,
 };
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::{
     ChunkOwner, ChunkRun, HeadSection, MAGIC, MAX_SECTION_BYTES, SNAPSHOT_VERSION, Tag,
@@ -16,10 +17,9 @@ use crate::catalogue::LayerRecord;
 use crate::codec;
 use crate::hold::{FormerHold, HoldRecord};
 use crate::job::Job;
-use crate::job_note::Problems;
+use crate::job_body::JobBody;
 use crate::keep::KeepRecord;
 use crate::ledger::Ledger;
-use crate::outage::Outage;
 use crate::schedule::ScheduleRecord;
 use crate::settings::Settings;
 use crate::tasks::{Chunk, Segment};
@@ -33,10 +33,11 @@ impl Ledger {
     /// for a newer version, [`ErrorCode::Unavailable`] when the reader fails.
     pub fn read_snapshot(input: impl Read) -> Result<Self, Fault> {
         let mut reader = SectionReader { input, next: 0 };
-        reader.header()?;
+        let version = reader.header()?;
         let mut ledger = Self::new();
         loop {
-            let (tag, payload) = reader.section()?;
+            let (tag, bytes) = reader.section()?;
+            let payload = Payload { version, bytes };
             if (tag == Tag::Head) != (reader.next == 1) {
                 return Err(corrupted("the head of the ledger snapshot is misplaced"));
             }
@@ -58,6 +59,21 @@ impl Ledger {
     }
 }
 
+/// The payload of a section, with the version of its snapshot.
+struct Payload {
+    version: u16,
+    bytes: Vec<u8>,
+}
+
+impl Payload {
+    fn decode<T: Serialize + DeserializeOwned>(&self) -> Result<T, Fault> {
+        match self.version {
+            1 => codec::decode_positional(&self.bytes),
+            _ => codec::decode("record", &self.bytes),
+        }
+    }
+}
+
 /// Reads a snapshot's sections in order.
 struct SectionReader<R> {
     input: R,
@@ -65,7 +81,8 @@ struct SectionReader<R> {
 }
 
 impl<R: Read> SectionReader<R> {
-    fn header(&mut self) -> Result<(), Fault> {
+    /// Returns the version.
+    fn header(&mut self) -> Result<u16, Fault> {
         let mut magic = [0; 8];
         let mut version = [0; 2];
         self.fill(&mut magic, "header")?;
@@ -74,7 +91,7 @@ impl<R: Read> SectionReader<R> {
             return Err(corrupted("the bytes are no ledger snapshot"));
         }
         match u16::from_le_bytes(version) {
-            SNAPSHOT_VERSION => Ok(()),
+            known @ 1..=SNAPSHOT_VERSION => Ok(known),
             0 => Err(corrupted("the ledger snapshot has no known version")),
             newer => Err(Fault::new(
                 ErrorCode::Unsupported,
@@ -127,8 +144,8 @@ impl<R: Read> SectionReader<R> {
         Ok((tag, payload))
     }
 
-    fn end(&mut self, payload: &[u8]) -> Result<(), Fault> {
-        let count: u32 = codec::decode_all(payload)?;
+    fn end(&mut self, payload: &Payload) -> Result<(), Fault> {
+        let count: u32 = payload.decode()?;
         if count + 1 != self.next {
             return Err(corrupted("the ledger snapshot lacks sections"));
         }
@@ -169,107 +186,91 @@ impl<R: Read> SectionReader<R> {
     }
 }
 
-fn take(ledger: &mut Ledger, tag: Tag, payload: &[u8]) -> Result<(), Fault> {
+fn take(ledger: &mut Ledger, tag: Tag, payload: &Payload) -> Result<(), Fault> {
     match tag {
         Tag::Head => {
-            let head: HeadSection<Settings> = codec::decode_all(payload)?;
+            let head: HeadSection<Settings> = payload.decode()?;
             ledger.applied = head.applied;
             ledger.chain = head.chain;
             ledger.cluster = head.cluster;
             ledger.settings = head.settings;
+            ledger.command_level = head.command_level;
         }
         Tag::Sources => {
-            let records: Vec<SourceRecord> = codec::decode_all(payload)?;
+            let records: Vec<SourceRecord> = payload.decode()?;
             let records = records
                 .into_iter()
                 .map(|record| (record.name.clone(), record));
             ledger.sources.extend(records);
         }
         Tag::Workers => {
-            let records: Vec<WorkerRecord> = codec::decode_all(payload)?;
+            let records: Vec<WorkerRecord> = payload.decode()?;
             let records = records
                 .into_iter()
                 .map(|record| (record.id.clone(), record));
             ledger.workers.extend(records);
         }
         Tag::Holds => {
-            let records: Vec<HoldRecord> = codec::decode_all(payload)?;
+            let records: Vec<HoldRecord> = payload.decode()?;
             let records = records.into_iter().map(|record| (record.id, record));
             ledger.holds.extend(records);
         }
         Tag::Requests => {
-            let records: Vec<(RequestKey, JobId)> = codec::decode_all(payload)?;
+            let records: Vec<(RequestKey, JobId)> = payload.decode()?;
             ledger.requests.extend(records);
         }
         Tag::Schedules => {
-            let records: Vec<ScheduleRecord> = codec::decode_all(payload)?;
+            let records: Vec<ScheduleRecord> = payload.decode()?;
             let records = records.into_iter().map(|record| (record.id, record));
             ledger.schedules.extend(records);
         }
-        Tag::ScheduleOptions => {
-            let records: Vec<(ScheduleId, JobOptions)> = codec::decode_all(payload)?;
-            for (id, options) in records {
-                let schedule = ledger.schedules.get_mut(&id);
-                let schedule =
-                    schedule.ok_or_else(|| corrupted(format!("there is no schedule {id}")))?;
-                Arc::make_mut(&mut schedule.template).job_options = options;
-            }
-        }
         Tag::Layers => {
-            let records: Vec<LayerRecord> = codec::decode_all(payload)?;
+            let records: Vec<LayerRecord> = payload.decode()?;
             for record in records {
                 ledger.catalogue.insert(record);
             }
         }
         Tag::Connections => {
-            let records: Vec<ConnectionRecord> = codec::decode_all(payload)?;
+            let records: Vec<ConnectionRecord> = payload.decode()?;
             let records = records
                 .into_iter()
                 .map(|record| (record.name.clone(), record));
             ledger.connections.extend(records);
         }
         Tag::Users => {
-            let records: Vec<UserRecord> = codec::decode_all(payload)?;
+            let records: Vec<UserRecord> = payload.decode()?;
             let records = records
                 .into_iter()
                 .map(|record| (record.name.clone(), record));
             ledger.users.extend(records);
         }
         Tag::Keeps => {
-            let records: Vec<KeepRecord> = codec::decode_all(payload)?;
+            let records: Vec<KeepRecord> = payload.decode()?;
             let records = records.into_iter().map(|record| (record.schedule, record));
             ledger.keeps.extend(records);
         }
         Tag::FormerHolds => {
-            let records: Vec<FormerHold> = codec::decode_all(payload)?;
+            let records: Vec<FormerHold> = payload.decode()?;
             let records = records.into_iter().map(|record| (record.key(), record));
             ledger.former_holds.extend(records);
         }
         Tag::Job => {
-            let job: Job = codec::decode_all(payload)?;
+            let mut job: Job = payload.decode()?;
+            // Version 1 does not store the kind of an empty body.
+            if payload.version == 1 && job.body.kind() != job.kind() {
+                job.body = JobBody::new(job.kind());
+            }
             ledger.jobs.insert(job.id, job);
         }
         Tag::Findings => {
-            let (id, findings): (JobId, Findings) = codec::decode_all(payload)?;
-            let job = ledger.jobs.get_mut(&id);
-            let job = job.ok_or_else(|| corrupted(format!("there is no job {id}")))?;
-            job.findings = findings;
+            let (id, findings): (JobId, Findings) = payload.decode()?;
+            match ledger.jobs.get_mut(&id).map(|job| &mut job.body) {
+                Some(JobBody::Verify(verify)) => verify.findings = findings,
+                _ => return Err(corrupted(format!("there is no verification {id}"))),
+            }
         }
-        Tag::Problems => {
-            let (id, problems): (JobId, Problems) = codec::decode_all(payload)?;
-            let job = ledger.jobs.get_mut(&id);
-            let job = job.ok_or_else(|| corrupted(format!("there is no job {id}")))?;
-            job.problems = problems;
-        }
-        Tag::Outages => {
-            let (id, outages): (JobId, Vec<Outage>) = codec::decode_all(payload)?;
-            let job = ledger.jobs.get_mut(&id);
-            let job = job.ok_or_else(|| corrupted(format!("there is no job {id}")))?;
-            job.outages = outages;
-        }
-        Tag::CommandLevel => ledger.command_level = codec::decode_all(payload)?,
         Tag::Chunks => {
-            let run: ChunkRun<Vec<Arc<Chunk>>> = codec::decode_all(payload)?;
+            let run: ChunkRun<Vec<Arc<Chunk>>> = payload.decode()?;
             let segment = owner(ledger, run.job, run.owner)
                 .ok_or_else(|| corrupted(format!("job {} has no such spans", run.job)))?;
             segment.push_chunks(run.chunks);

@@ -21,9 +21,25 @@ impl Ledger {
     /// # Errors
     /// Those of the writer.
     pub fn write_snapshot(&self, output: &mut impl Write) -> io::Result<()> {
+        let mut probe = SectionWriter {
+            output: &mut *output,
+            mode: Mode::Probe,
+            next: 0,
+        };
+        let (mode, version) = match self.write_sections(&mut probe) {
+            Ok(()) => (Mode::Version1, 1),
+            Err(_) => (Mode::Version2, SNAPSHOT_VERSION),
+        };
         output.write_all(MAGIC)?;
-        output.write_all(&SNAPSHOT_VERSION.to_le_bytes())?;
-        let mut sections = SectionWriter { output, next: 0 };
+        output.write_all(&version.to_le_bytes())?;
+        self.write_sections(&mut SectionWriter {
+            output,
+            mode,
+            next: 0,
+        })
+    }
+
+    fn write_sections(&self, sections: &mut SectionWriter<'_, impl Write>) -> io::Result<()> {
         sections.put(
             Tag::Head,
             &HeadSection {
@@ -31,6 +47,7 @@ impl Ledger {
                 chain: self.chain,
                 cluster: self.cluster,
                 settings: &self.settings,
+                command_level: self.command_level,
             },
         )?;
         sections.records(Tag::Sources, self.sources.values())?;
@@ -38,19 +55,11 @@ impl Ledger {
         sections.records(Tag::Holds, self.holds.values())?;
         sections.records(Tag::Requests, self.requests.iter())?;
         sections.records(Tag::Schedules, self.schedules.values())?;
-        let with_options = self.schedules.values().filter_map(|schedule| {
-            let options = &schedule.template.job_options;
-            (!options.is_default()).then_some((schedule.id, options))
-        });
-        sections.records(Tag::ScheduleOptions, with_options)?;
         sections.records(Tag::Layers, self.catalogue.iter())?;
         sections.records(Tag::Connections, self.connections.values())?;
         sections.records(Tag::Users, self.users.values())?;
         sections.records(Tag::Keeps, self.keeps.values())?;
         sections.records(Tag::FormerHolds, self.former_holds.values())?;
-        if self.command_level > 0 {
-            sections.put(Tag::CommandLevel, &self.command_level)?;
-        }
         for job in self.jobs.values() {
             sections.job(job)?;
         }
@@ -78,15 +87,31 @@ pub(crate) fn digest(ledger: &Ledger) -> Digest {
     sink.0.finish()
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// Writes nothing, and fails at the first section that version 1 cannot express.
+    Probe,
+    Version1,
+    Version2,
+}
+
 /// Writes a snapshot's sections in order.
 struct SectionWriter<'a, W> {
     output: &'a mut W,
+    mode: Mode,
     next: u32,
 }
 
 impl<W: Write> SectionWriter<'_, W> {
     fn put<T: Serialize>(&mut self, tag: Tag, value: &T) -> io::Result<()> {
-        let payload = codec::append(value, Vec::new());
+        let too_new = || io::Error::other(format!("version 1 cannot express the {}", tag.name()));
+        let payload = match self.mode {
+            Mode::Probe if tag.is_in_version_1() && codec::is_positional(value) => return Ok(()),
+            Mode::Probe => return Err(too_new()),
+            Mode::Version1 => codec::positional(value, Vec::new()).ok_or_else(too_new)?,
+            Mode::Version2 if tag == Tag::Chunks => codec::encode(value),
+            Mode::Version2 => codec::encode_tagged(value),
+        };
         let digest = section_digest(self.next, tag as u8, &payload);
         self.output.write_all(&[tag as u8])?;
         self.output
@@ -118,14 +143,8 @@ impl<W: Write> SectionWriter<'_, W> {
 
     fn job(&mut self, job: &Job) -> io::Result<()> {
         self.put(Tag::Job, job)?;
-        if !job.findings.is_empty() {
-            self.put(Tag::Findings, &(job.id, &job.findings))?;
-        }
-        if !job.problems.named.is_empty() {
-            self.put(Tag::Problems, &(job.id, &job.problems))?;
-        }
-        if !job.outages.is_empty() {
-            self.put(Tag::Outages, &(job.id, &job.outages))?;
+        if self.mode != Mode::Version2 && !job.findings().is_empty() {
+            self.put(Tag::Findings, &(job.id, job.findings()))?;
         }
         for (place, step) in (0u32..).zip(&job.tasks.plans.steps) {
             if let Some(draft) = &step.draft {

@@ -69,7 +69,7 @@ fn the_rules_of_a_chain() {
         (
             incremental(&base, &["eu"], 10),
             ErrorCode::ChainRule,
-            "must be greater than the previous backup's end time",
+            "not after the end of the chain",
         ),
         (
             full("nowhere", &["eu"], 20),
@@ -144,9 +144,13 @@ fn a_source_in_use_stays_as_it_is() {
     let job = world.submit(specs::restore("app", &["eu"]));
     let name = "app".parse().expect("a name");
     for action in [
-        Action::DropSource { source: name },
+        Action::DropSource {
+            source: name,
+            track_moves: false,
+        },
         Action::UpdateSource {
             source: specs::source("app", &["eu"]),
+            track_moves: false,
         },
     ] {
         let fault = world.refused(action);
@@ -155,9 +159,11 @@ fn a_source_in_use_stays_as_it_is() {
     world.run_to_end();
     world.done(Action::UpdateSource {
         source: specs::source("app", &["eu"]),
+        track_moves: false,
     });
     world.done(Action::DropSource {
         source: "app".parse().expect("a name"),
+        track_moves: false,
     });
 }
 
@@ -169,6 +175,7 @@ fn dropping_a_source_gives_up_the_holds_that_nobody_can_release() {
     assert_eq!(world.ledger.holds().count(), 1);
     world.done(Action::UpdateSource {
         source: specs::source("app", &["eu"]),
+        track_moves: false,
     });
     let left: Vec<_> = world
         .ledger
@@ -178,6 +185,7 @@ fn dropping_a_source_gives_up_the_holds_that_nobody_can_release() {
     assert_eq!(left.len(), 1);
     world.done(Action::DropSource {
         source: "app".parse().expect("a name"),
+        track_moves: false,
     });
     assert_eq!(world.ledger.holds().count(), 0);
 }

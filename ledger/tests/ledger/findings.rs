@@ -31,7 +31,7 @@ fn damaged(view: &TaskView, to: Option<&str>, objects: u64) -> ReportBody {
 }
 
 /// A verification of three spans that was paused in the middle of its second one, with 15 damaged objects so far.
-fn half_done() -> (World, JobId) {
+pub(crate) fn half_done() -> (World, JobId) {
     let mut world = World::new();
     let job = world.submit(specs::verify());
     world.done(holdfast_ledger::Action::StartJob { job });

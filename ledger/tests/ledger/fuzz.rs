@@ -2,13 +2,17 @@
 
 use std::collections::VecDeque;
 
-use holdfast_ledger::{Action, Checkpoint, Grant, Ledger, PartRef, Report, ReportBody, TaskView};
+use holdfast_ledger::{
+    Action, Checkpoint, Grant, Ledger, PartRef, Report, ReportBody, TaskView, decode_command,
+    encode_command,
+};
 use holdfast_types::{
     ByteCount, ControlVerb, Digest, Epoch, ErrorCode, Fault, HoldId, HoldUse, Incarnation, JobId,
     JobSpec, Millis, Party, RowCount, RunResult, ScheduleVerb, TaskId,
 };
 use proptest::prelude::*;
 
+use crate::compat::{raised, snapshot, tagged};
 use crate::findings::with_findings;
 use crate::leader::{perform, work};
 use crate::world::{World, key};
@@ -272,9 +276,10 @@ impl Fuzz {
             }
             2 => ReportBody::Notes {
                 notes: vec![format!("note {}", b / 16), "x".repeat(usize::from(b / 8))],
+                problems: Vec::new(),
             },
             3 => with_findings(work(&self.world, &view, u64::from(b)), u64::from(b / 16)),
-            4 => ReportBody::Problems {
+            4 => ReportBody::Notes {
                 notes: Vec::new(),
                 problems: vec![
                     format!("problem {}", b / 16),
@@ -417,27 +422,31 @@ impl Fuzz {
 
     fn source(&self, a: u16, b: u16) -> Action {
         let name = ["app", "other"][usize::from(b % 2)];
-        let change = |record| Action::ChangeSource {
-            source: name.parse().expect("a name"),
-            record,
-        };
         match a % 24 {
             // Rarely: chains end with the members that they are of.
             22 => {
                 let mut source =
                     specs::source(name, if b % 4 < 2 { &["eu", "us"] } else { &["us"] });
                 source.members[0].address = format!("moved:{}", b % 3);
-                change(Some(Box::new(source)))
+                Action::UpdateSource {
+                    source,
+                    track_moves: true,
+                }
             }
-            23 => change(None),
+            23 => Action::DropSource {
+                source: name.parse().expect("a name"),
+                track_moves: true,
+            },
             0..8 => Action::RegisterSource {
                 source: specs::source(name, &["us", "eu"]),
             },
             8..15 => Action::UpdateSource {
                 source: specs::source(name, if b % 4 < 2 { &["eu", "us"] } else { &["eu"] }),
+                track_moves: false,
             },
             _ => Action::DropSource {
                 source: name.parse().expect("a name"),
+                track_moves: false,
             },
         }
     }
@@ -458,17 +467,18 @@ fn party(by: u16) -> Option<Party> {
     ][usize::from(by % 4)]
 }
 
-/// Replaces the ledger by one read from its own snapshot.
+/// Replaces the ledger by one read from its own snapshot. Checks the tagged snapshot too.
 fn reload(world: &mut World) {
-    let mut bytes = Vec::new();
-    world
-        .ledger
-        .write_snapshot(&mut bytes)
-        .expect("memory takes everything");
-    let read = Ledger::read_snapshot(bytes.as_slice()).expect("it was just written");
-    assert_eq!(read.digest(), world.ledger.digest());
-    assert_eq!(read.pending_effects(), world.ledger.pending_effects());
-    world.ledger = read;
+    let read_back = |ledger: &Ledger| {
+        let bytes = snapshot(ledger);
+        let read = Ledger::read_snapshot(bytes.as_slice()).expect("it was just written");
+        assert!(snapshot(&read) == bytes);
+        assert_eq!(read.pending_effects(), ledger.pending_effects());
+        read
+    };
+    let tagged = read_back(&raised(&world.ledger));
+    world.ledger = read_back(&world.ledger);
+    assert_eq!(raised(&world.ledger).digest(), tagged.digest());
 }
 
 pub(crate) fn replay(world: &World) -> Ledger {
@@ -521,6 +531,11 @@ proptest! {
         let replayed = replay(&world);
         prop_assert_eq!(replayed.digest(), world.ledger.digest());
         prop_assert_eq!(replayed.chain_digest(), world.ledger.chain_digest());
+        for (_, command) in &world.log {
+            for bytes in [encode_command(command), tagged(command)] {
+                prop_assert_eq!(&decode_command(&bytes).expect("a command"), command);
+            }
+        }
         world.run_to_end();
         prop_assert_eq!(replay(&world).digest(), world.ledger.digest());
     }

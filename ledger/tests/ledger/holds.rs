@@ -142,11 +142,13 @@ fn a_source_is_not_forgotten_while_it_keeps_history() {
     let (mut world, base, hold) = with_chain();
     let dropping = || Action::DropSource {
         source: "app".parse().expect("a name"),
+        track_moves: false,
     };
     let fault = world.refused(dropping());
     assert!(fault.message.contains("keeps history"), "{fault}");
     let fault = world.refused(Action::UpdateSource {
         source: specs::source("app", &["eu"]),
+        track_moves: false,
     });
     assert!(fault.message.contains("member us"), "{fault}");
 

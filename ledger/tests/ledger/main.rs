@@ -5,6 +5,7 @@ mod chains;
 mod compaction;
 mod compat;
 mod connections;
+mod digests;
 mod expiry;
 mod findings;
 mod fleets;

@@ -22,9 +22,9 @@ fn source(world: &World) -> SourceRecord {
 }
 
 fn change(source: SourceRecord) -> Action {
-    Action::ChangeSource {
-        source: source.name.clone(),
-        record: Some(Box::new(source)),
+    Action::UpdateSource {
+        source,
+        track_moves: true,
     }
 }
 
@@ -91,9 +91,9 @@ fn a_member_and_a_source_that_go_leave_nothing() {
     // Neither server has answered yet.
     world.done(change(one));
     assert_eq!(left(&world.ledger), [(hold, "eu:1")]);
-    world.done(Action::ChangeSource {
+    world.done(Action::DropSource {
         source: SOURCE.parse().expect("a name"),
-        record: None,
+        track_moves: true,
     });
     assert_eq!(left(&world.ledger), [(hold, "eu:1"), (hold, "us:1")]);
     assert_eq!((world.ledger.holds().count(), pending(&world)), (0, 2));

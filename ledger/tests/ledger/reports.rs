@@ -260,7 +260,7 @@ fn spans_in_hundreds_shrink_when_they_are_done() {
 #[test]
 fn problems_are_kept_once_and_bounded() {
     let (mut world, view) = middle();
-    let say = |problems: Vec<String>| ReportBody::Problems {
+    let say = |problems: Vec<String>| ReportBody::Notes {
         notes: vec!["a note".to_owned()],
         problems,
     };

@@ -348,6 +348,7 @@ fn a_source_on_schedule_is_not_dropped() {
     let mut world = pair();
     let drop = Action::DropSource {
         source: "app".parse().expect("a name"),
+        track_moves: false,
     };
     let fault = world.refused(drop.clone());
     assert!(fault.message.contains("schedule"), "{fault}");

@@ -3,6 +3,7 @@
 use holdfast_ledger::{Ledger, ReportBody};
 use holdfast_types::{ErrorCode, JobSpec};
 
+use crate::compat::{raised, snapshot};
 use crate::specs;
 use crate::world::{World, checkpoint, relation, tile};
 
@@ -30,14 +31,6 @@ fn busy() -> World {
     world
 }
 
-fn snapshot(ledger: &Ledger) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    ledger
-        .write_snapshot(&mut bytes)
-        .expect("memory takes everything");
-    bytes
-}
-
 #[test]
 fn what_was_written_is_read() {
     let mut world = busy();
@@ -63,7 +56,12 @@ fn a_clone_does_not_see_what_comes_after() {
 
 #[test]
 fn every_cut_and_every_flipped_bit_is_noticed() {
-    let bytes = snapshot(&busy().ledger);
+    let ledger = busy().ledger;
+    assert_damage_is_noticed(snapshot(&ledger));
+    assert_damage_is_noticed(snapshot(&raised(&ledger)));
+}
+
+fn assert_damage_is_noticed(bytes: Vec<u8>) {
     for cut in 0..bytes.len() {
         let fault = Ledger::read_snapshot(&bytes[..cut]).expect_err("cut off");
         assert_eq!(fault.code, ErrorCode::Corrupted, "{fault}");
@@ -91,6 +89,27 @@ fn a_damaged_section_is_named() {
     let fault = Ledger::read_snapshot(bytes.as_slice()).expect_err("damaged");
     assert!(fault.message.contains("(spans)"), "{fault}");
     assert!(fault.hint.is_some());
+}
+
+#[test]
+fn spans_take_no_more_room_in_version_2() {
+    let growth = |spans: usize| {
+        let mut world = World::new();
+        let job = world.started_backup();
+        let plan = world.lease_all(job).swap_remove(0);
+        let names: Vec<String> = (0..spans).map(|n| format!("{n:04}")).collect();
+        let bounds: Vec<&str> = names.iter().map(String::as_str).collect();
+        let body = ReportBody::Plan {
+            sequence: 0,
+            relations: vec![relation(1)],
+            spans: tile(1, &bounds, 5),
+            last: true,
+        };
+        world.accepted(&plan, body);
+        snapshot(&raised(&world.ledger)).len() - snapshot(&world.ledger).len()
+    };
+    let (few, many) = (growth(10), growth(5_000));
+    assert!(many < few + 100, "{few} {many}");
 }
 
 #[test]

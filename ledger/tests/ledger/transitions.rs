@@ -171,11 +171,11 @@ fn the_ledger_answers_every_request_in_every_state() {
                         };
                         assert_eq!(fault.code, ErrorCode::FailedPrecondition);
                         let words = match verb {
-                            P => "cannot be requested to be paused",
-                            R => "cannot be resumed",
-                            C => "cannot be requested to be canceled",
+                            P => "cannot pause",
+                            R => "cannot resume",
+                            C => "cannot cancel",
                         };
-                        let expected = format!("job {job}: job with status {state} {words}");
+                        let expected = format!("job {job}: {words} a job in state {state}");
                         assert_eq!(fault.message, expected);
                         assert_eq!(world.state(job), state);
                     }
