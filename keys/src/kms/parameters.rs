@@ -1,10 +1,8 @@
 //! The parameters of a KMS URI, and the error for an invalid URI.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use std::collections::BTreeMap;
 use url::Url;
-
-use crate::secret::Secret;
 
 /// For errors.
 const FORMS: &str = "write aws:///KEY?REGION=R&…, gs:///projects/P/locations/L/keyRings/R/cryptoKeys/K?…, \
