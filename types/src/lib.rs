@@ -6,30 +6,37 @@
 #![warn(missing_debug_implementations)]
 
 mod access;
+pub mod added;
 mod aws_partition;
+mod aws_role;
 mod chain_key;
 mod digest;
 mod end_point;
 mod error;
+pub mod fail_point;
 mod findings;
 mod ids;
+mod interval;
 mod job;
 mod job_options;
 mod keep;
 mod locality;
 mod lsn;
-pub mod mutant;
 mod name_ending;
 mod name_pattern;
+mod option_table;
 mod party;
 mod position;
+mod printable;
 mod restore_options;
 mod row_sum;
 mod schedule;
 mod schedule_keys;
 mod seal;
+mod secret;
 mod settled;
 mod source;
+mod source_kind;
 mod span;
 mod spec;
 mod target_index;
@@ -40,6 +47,7 @@ mod verifier;
 
 pub use access::{CollectionAccess, ConnectionRecord, LocalityStore};
 pub use aws_partition::aws_domain;
+pub use aws_role::{AssumeRoleResponse, AwsRole, RoleCredentials};
 pub use chain_key::{ChainKey, KeyId};
 pub use digest::{Digest, Hasher};
 pub use end_point::EndPointHash;
@@ -47,8 +55,9 @@ pub use error::{ErrorCode, Fault};
 pub use findings::Findings;
 pub use ids::{
     ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId, RelationId,
-    RequestKey, SourceName, TaskId, WorkerId,
+    RequestKey, ScheduleId, SourceName, TaskId, WorkerId,
 };
+pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
 pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions};
 pub use keep::{Age, Keep, KeepChange};
@@ -56,20 +65,24 @@ pub use locality::{Locality, LocalityError, Tier};
 pub use lsn::Lsn;
 pub use name_ending::with_ending;
 pub use name_pattern::NamePattern;
+pub use option_table::{JobOption, ValueKind};
 pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
+pub use printable::printable;
 pub use restore_options::{NEXT_STEP, RestoreOptions};
 pub use row_sum::RowSum;
 pub use schedule::{
     BackupTemplate, Cadence, NewSchedule, OnFailure, OnPrevious, Pairing, RunResult,
-    ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun,
+    ScheduleChange, ScheduleVerb, ScheduledLayer, ScheduledRun,
 };
 pub use schedule_keys::{FormerKeys, ScheduleKeys};
 pub use seal::SealedBytes;
+pub use secret::Secret;
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};
 pub use source::{
-    DatabaseName, MemberLimits, MemberRecord, Relation, SourceKind, SourceRecord, TableName, Target,
+    DatabaseName, MemberLimits, MemberRecord, Relation, SourceRecord, TableName, Target,
 };
+pub use source_kind::{AddressSyntax, SourceContract, SourceDescriptor, SourceKind};
 pub use span::{KeyRange, ObjectKind, ObjectRef, PlannedSpan};
 pub use spec::{
     BackupMember, BackupMode, BackupSpec, ExpireSpec, HoldUse, JobSpec, LayerPath, ParentLayer,

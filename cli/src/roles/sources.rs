@@ -3,10 +3,9 @@
 use holdfast_env::{Env, Net};
 use holdfast_mvcc::MvccFactory;
 use holdfast_node::ClusterKey;
-use holdfast_postgres::dsn::Secret;
 use holdfast_postgres::factory::PostgresFactory;
 use holdfast_source::{LoggedSource, Source, SourceFactory};
-use holdfast_types::{ErrorCode, Fault, MemberRecord, SourceKind};
+use holdfast_types::{ErrorCode, Fault, MemberRecord, Secret, SourceKind};
 use std::sync::Arc;
 
 /// Makes clients of members of every kind.
@@ -58,9 +57,9 @@ impl SourceFactory for Sources {
                 let password = self.password(member)?;
                 Ok(Arc::new(self.postgres.member(member, password)?))
             }
-            other => Err(Fault::new(
+            SourceKind::Mvcc => Err(Fault::new(
                 ErrorCode::Unsupported,
-                format!("this build serves no source of kind {other} by its log"),
+                format!("this build serves no source of kind {kind} by its log"),
             )),
         }
     }

@@ -1,10 +1,10 @@
 //! Clients of members, made from their records.
 
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault, MemberLimits, MemberRecord};
+use holdfast_types::{ErrorCode, Fault, MemberLimits, MemberRecord, Secret};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::dsn::{Dsn, Secret};
+use crate::dsn::Dsn;
 use crate::member::{Limits, PostgresMember, ScratchDirs};
 
 /// Clients that are kept for the next task of the same member. The one that was not asked for longest is let go first; tasks that have it
@@ -54,14 +54,6 @@ impl PostgresFactory {
             limits,
             clients: Mutex::default(),
         }
-    }
-
-    /// Other bounds than the usual ones; [`Limits::tools`] stays as it is.
-    #[must_use]
-    pub fn with_limits(mut self, limits: Limits) -> Self {
-        let tools = self.limits.tools.take();
-        self.limits = Limits { tools, ..limits };
-        self
     }
 
     /// The client of a member, whose password was opened by the caller. Connections are made when they are needed.
