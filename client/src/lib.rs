@@ -7,7 +7,6 @@
 mod api;
 mod grpc;
 mod health;
-mod interval;
 mod login;
 mod retry;
 mod schedule_names;
@@ -19,9 +18,9 @@ pub use api::{ControlApi, JobStream};
 pub use grpc::GrpcClient;
 pub use health::{Health, Level, Problem, protected_until};
 pub use holdfast_proto::v1;
-pub use interval::{give_up_after, parse_interval};
 pub use login::{Credential, Credentials, Interface, Logins, Origin, Proof, TOKEN_PREFIX};
 pub use retry::{ClientOptions, MAX_ADDRESSES};
 pub use schedule_names::{find_schedules, schedule_to_run};
 pub use times::ago;
+pub use watch::is_terminal;
 pub use zone::Zone;

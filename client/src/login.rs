@@ -2,10 +2,13 @@
 //! [`ControlApi`] of a caller.
 
 use async_trait::async_trait;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use holdfast_env::Identity;
-use holdfast_types::{Fault, ScramVerifier, Secret};
+use holdfast_types::{ErrorCode, Fault, ScramVerifier, Secret};
 use std::fmt::Debug;
 use std::sync::Arc;
+use tonic::metadata::AsciiMetadataValue;
 
 use crate::ControlApi;
 
@@ -24,6 +27,46 @@ pub enum Credentials {
         /// The password.
         password: Secret,
     },
+}
+
+impl Credentials {
+    /// Reads an `authorization` header.
+    #[must_use]
+    pub fn from_header(header: &str) -> Option<Self> {
+        let (scheme, value) = header.trim().split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some(Self::Token(Secret::new(value.trim())));
+        }
+        let encoded = Some(value.trim()).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        let pair = Secret::new(String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?);
+        let (user, password) = pair.expose().split_once(':')?;
+        Some(Self::Password {
+            user: user.to_owned(),
+            password: Secret::new(password),
+        })
+    }
+
+    /// The `authorization` header. It is marked as sensitive, so `Debug` hides it.
+    pub(crate) fn to_header(&self) -> Result<AsciiMetadataValue, Fault> {
+        let invalid = |message| Fault::new(ErrorCode::InvalidArgument, message);
+        let header = Secret::new(match self {
+            Self::Token(token) => format!("Bearer {}", token.expose()),
+            Self::Password { user, .. } if user.contains(':') => {
+                return Err(
+                    invalid("a user whose name has a colon cannot send a password")
+                        .hint("use a client certificate, or the SQL port"),
+                );
+            }
+            Self::Password { user, password } => {
+                let pair = Secret::new(format!("{user}:{}", password.expose()));
+                format!("Basic {}", STANDARD.encode(pair.expose()))
+            }
+        });
+        let mut value = AsciiMetadataValue::try_from(header.expose())
+            .map_err(|_| invalid("the token has characters that no token has"))?;
+        value.set_sensitive(true);
+        Ok(value)
+    }
 }
 
 /// What a password is checked against.
@@ -103,4 +146,27 @@ pub trait Logins: Debug + Send + Sync {
     /// `Unauthenticated`, with a message that is safe for strangers. `ResourceExhausted` after too
     /// many wrong passwords. `NoLeader` if the state may be out of date.
     async fn log_in(&self, origin: Origin, proof: Proof) -> Result<Arc<dyn ControlApi>, Fault>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headers_are_read_as_they_are_written() {
+        let password = Credentials::Password {
+            user: "Ann Müller".to_owned(),
+            password: Secret::new("canary:2"),
+        };
+        for credentials in [password, Credentials::Token(Secret::new("hft_canary"))] {
+            let header = credentials.to_header().expect("a header");
+            assert!(!format!("{header:?} {credentials:?}").contains("canary"));
+            let read = Credentials::from_header(header.to_str().expect("text"));
+            assert_eq!(read.expect("credentials").to_header(), Ok(header));
+        }
+        for header in ["", "Bearer", "Basic !", "Basic YW5u", "Digest YW5uOng="] {
+            assert!(Credentials::from_header(header).is_none(), "{header}");
+        }
+        assert!(Credentials::Token(Secret::new("a\nb")).to_header().is_err());
+    }
 }

@@ -12,6 +12,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{ConnectError, Request, Response, Status};
 
@@ -99,6 +100,7 @@ struct Endpoint {
 pub(crate) struct Endpoints {
     env: Env,
     options: ClientOptions,
+    authorization: Option<AsciiMetadataValue>,
     endpoints: Vec<Endpoint>,
     /// Index of the coordinator that answered last.
     preferred: AtomicUsize,
@@ -122,7 +124,10 @@ impl Endpoints {
             )
             .hint("give --coordinator host:port[,host:port…] or set HOLDFAST_COORDINATOR"));
         }
+        let credentials = options.credentials.as_ref();
+        let authorization = credentials.map(Credentials::to_header).transpose()?;
         let channel_options = ChannelOptions {
+            confidential: authorization.is_some(),
             connect_timeout: options.connect_timeout,
             call_timeout: None,
             ..ChannelOptions::default()
@@ -153,6 +158,7 @@ impl Endpoints {
         Ok(Self {
             env,
             options,
+            authorization,
             endpoints,
             preferred: AtomicUsize::new(0),
             reached: AtomicBool::new(false),
@@ -198,7 +204,11 @@ impl Endpoints {
                 let Some(endpoint) = self.endpoints.get(index) else {
                     break;
                 };
-                let sending = send(endpoint.client.clone(), Request::new(request.clone()));
+                let mut request = Request::new(request.clone());
+                if let Some(header) = self.authorization.clone() {
+                    request.metadata_mut().insert("authorization", header);
+                }
+                let sending = send(endpoint.client.clone(), request);
                 let status = match tokio::time::timeout(deadline, Box::pin(sending)).await {
                     Ok(Ok(response)) => {
                         self.reached.store(true, Ordering::Relaxed);

@@ -163,6 +163,19 @@ impl Control for Fake {
         add_member(AddMemberRequest) -> MembersResponse,
         remove_member(RemoveMemberRequest) -> MembersResponse,
         remove_worker(RemoveWorkerRequest) -> RemoveWorkerResponse,
+        grant_role(RoleRequest) -> RoleResponse,
+        revoke_role(RoleRequest) -> RoleResponse,
+        list_grants(ListGrantsRequest) -> ListGrantsResponse,
+        create_token(CreateTokenRequest) -> NewToken,
+        list_tokens(ListTokensRequest) -> ListTokensResponse,
+        revoke_token(RevokeTokenRequest) -> RevokeTokenResponse,
+        login(LoginRequest) -> NewToken,
+        who_am_i(WhoAmIRequest) -> Caller,
+        allow_store(AllowedStore) -> AllowStoreResponse,
+        disallow_store(AllowedStore) -> AllowStoreResponse,
+        list_allowed_stores(ListAllowedStoresRequest) -> ListAllowedStoresResponse,
+        list_audit(ListAuditRequest) -> ListAuditResponse,
+        security_status(SecurityStatusRequest) -> SecurityStatusResponse,
     }
 }
 

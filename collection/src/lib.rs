@@ -11,6 +11,7 @@
 mod backup_id;
 mod claim;
 mod cloud;
+mod deadline;
 mod entries;
 mod error;
 mod error_response;
@@ -35,9 +36,6 @@ mod tail;
 mod tuple_object;
 mod uri;
 mod verify;
-
-pub mod conformance;
-pub mod faulty;
 
 pub use backup_id::BackupId;
 pub use claim::Claim;

@@ -7,7 +7,6 @@
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use holdfast_collection::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
 use holdfast_collection::{
     Claim, CollectionStore, CollectionUri, DataName, Depth, PartName, StoreProvider, SystemStores,
     VerifyReport,
@@ -15,13 +14,13 @@ use holdfast_collection::{
 use holdfast_env::Env;
 use holdfast_format::{
     CatalogFile, LayerTotals, Manifest, ManifestEntry, PartWriter, SpanFileOptions,
-    SpanFileSummary, SpanFileWriter, TupleFileOptions, TupleFileWriter,
+    SpanFileSummary, SpanFileWriter, TupleFileOptions, TupleFileReader, TupleFileWriter,
 };
+use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
 use holdfast_types::{
     ClusterId, Epoch, ErrorCode, Fault, Hlc, JobId, KeyRange, LayerPath, ObjectKind, ObjectRef,
     RelationId, RowCount, SourceKind, Target, TaskId, Timestamp, full_subdir,
 };
-use object_store::ObjectStore;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -126,6 +125,7 @@ async fn layer(store: &CollectionStore) -> Vec<ManifestEntry> {
         totals: LayerTotals::default(),
         parts: vec![part],
         tiers: Vec::new(),
+        options: Default::default(),
     };
     store.commit_layer(&manifest).await.expect("committed");
     entries
@@ -168,7 +168,7 @@ async fn damage_of_every_kind_is_named() {
         (1, ErrorCode::Corrupted),
         (2, ErrorCode::NotFound),
     ] {
-        let read = place.store.read_span(&path(), &entries[at].object).await;
+        let read = place.store.get_verified(&path(), &entries[at].object).await;
         let fault = read.expect_err("damaged");
         assert_eq!(fault.code, code);
         assert!(fault.message.contains(&entries[at].object.name), "{fault}");
@@ -313,7 +313,7 @@ async fn a_collection_that_is_not_there_is_not_made_by_looking() {
     let uri = CollectionUri::file(missing.to_str().expect("UTF-8")).expect("legal");
     let env = Env::system();
     let provider: Arc<dyn StoreProvider> = Arc::new(SystemStores::new(Arc::clone(&env.disk)));
-    let opened = CollectionStore::open_existing(&provider, &uri, &env).await;
+    let opened = CollectionStore::open_all_existing(&provider, &uri.clone().into(), &env).await;
     let fault = opened.expect_err("not there");
     assert_eq!(fault.code, ErrorCode::NotFound);
     assert!(fault.message.contains("typo"), "{fault}");
@@ -321,7 +321,7 @@ async fn a_collection_that_is_not_there_is_not_made_by_looking() {
     CollectionStore::open(&provider, &uri, &env)
         .await
         .expect("made");
-    CollectionStore::open_existing(&provider, &uri, &env)
+    CollectionStore::open_all_existing(&provider, &uri.clone().into(), &env)
         .await
         .expect("there");
 }
@@ -349,23 +349,13 @@ impl FaultPlan for NoRoom {
     }
 }
 
-#[derive(Debug)]
-struct FullStores(SystemStores);
-
-impl StoreProvider for FullStores {
-    fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
-        Ok(Arc::new(FaultyStore::new(
-            self.0.open(uri)?,
-            Arc::new(NoRoom),
-        )))
-    }
-}
-
 #[tokio::test]
 async fn a_full_store_says_so_at_once() {
     let env = Env::system();
-    let provider: Arc<dyn StoreProvider> =
-        Arc::new(FullStores(SystemStores::new(Arc::clone(&env.disk))));
+    let provider: Arc<dyn StoreProvider> = FaultyStores::wrap(
+        Arc::new(SystemStores::new(Arc::clone(&env.disk))),
+        Arc::new(NoRoom),
+    );
     let uri: CollectionUri = "memory://full".parse().expect("legal");
     let store = CollectionStore::open(&provider, &uri, &env)
         .await
@@ -402,11 +392,8 @@ async fn a_tuple_file_is_kept_and_verified_like_any_object() {
     put(DataName::new(task, Epoch(1), 0))
         .await
         .expect_err("misnamed");
-    let reader = place
-        .store
-        .read_tuples(&path(), &object)
-        .await
-        .expect("sound");
+    let bytes = place.store.get_verified(&path(), &object).await;
+    let reader = TupleFileReader::open(bytes.expect("sound")).expect("sound");
     let rows = reader.read().next().expect("a block").expect("sound");
     assert_eq!(rows.bytes(), &row[..]);
     let opened = place

@@ -1,6 +1,6 @@
 //! One line in the log for each change that was asked for. Who asked stands in the line too: front ends put it into the span of the request.
 
-use holdfast_ledger::{Action, Outcome};
+use holdfast_ledger::{AccessChange, Action, Outcome};
 use holdfast_types::{ControlVerb, ErrorCode, Fault, ScheduleVerb};
 
 /// Tells what a command has changed, unless it is one of the leader's own.
@@ -39,12 +39,8 @@ fn describe(action: &Action) -> Option<String> {
     let text = match action {
         Action::Batch(actions) => return actions.iter().find_map(describe),
         Action::RegisterSource { source } => format!("source {} registered", source.name),
-        Action::UpdateSource { source } => format!("source {} changed", source.name),
-        Action::DropSource { source } => format!("source {source} dropped"),
-        Action::ChangeSource { source, record } => match record {
-            Some(_) => format!("source {source} changed"),
-            None => format!("source {source} dropped"),
-        },
+        Action::UpdateSource { source, .. } => format!("source {} changed", source.name),
+        Action::DropSource { source, .. } => format!("source {source} dropped"),
         Action::SetSetting { name, value } => format!("setting {name} set to {value}"),
         Action::SubmitJob {
             job, spec, request, ..
@@ -73,10 +69,9 @@ fn describe(action: &Action) -> Option<String> {
             let label = schedule.label.escape_debug();
             format!("schedule {} ({label}) created", schedule.full)
         }
-        Action::AlterSchedule { schedule, .. }
-        | Action::KeepChains { schedule, .. }
-        | Action::SetScheduleOptions { schedule, .. }
-        | Action::PlaceSchedule { schedule, .. } => format!("schedule {schedule} changed"),
+        Action::AlterSchedule { schedule, .. } | Action::KeepChains { schedule, .. } => {
+            format!("schedule {schedule} changed")
+        }
         Action::ControlSchedule { schedule, verb } => {
             let done = match verb {
                 ScheduleVerb::Pause => "paused",
@@ -96,6 +91,15 @@ fn describe(action: &Action) -> Option<String> {
             false => format!("user {} created", user.name),
         },
         Action::DropUser { user } => format!("user {user} dropped"),
+        Action::Access(change) => match change {
+            AccessChange::Grant(user, grant) => format!("user {user} granted {grant}"),
+            AccessChange::Revoke(user, grant) => format!("user {user} no longer has {grant}"),
+            AccessChange::CreateToken { token, .. } => format!("token {} created", token.name),
+            AccessChange::RevokeToken(name) => format!("token {name} revoked"),
+            AccessChange::Allow(store) => format!("store {} allowed", store.prefix),
+            AccessChange::Disallow(store) => format!("store {} disallowed", store.prefix),
+            AccessChange::Record { .. } => return None,
+        },
         // What the leader does by itself.
         Action::InitCluster { .. }
         | Action::RegisterWorker { .. }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::Access;
 use crate::api::Peers;
 use crate::config::CoordinatorConfig;
 use crate::job_ids::JobIds;
@@ -38,6 +39,7 @@ pub(crate) struct Core {
     pub(crate) ids: JobIds,
     pub(crate) current_term: CurrentTerm,
     pub(crate) peers: Peers,
+    pub(crate) access: Access,
     /// Cancelled when the node shuts down.
     pub(crate) closing: CancellationToken,
 }

@@ -18,6 +18,7 @@
 
 #![warn(missing_debug_implementations)]
 
+mod access;
 mod actors;
 mod api;
 mod asking;
@@ -34,6 +35,7 @@ mod leader_term;
 mod link;
 mod location;
 mod manifest;
+mod member_checks;
 mod missing_worker;
 mod notes;
 mod plaintext;
@@ -48,8 +50,8 @@ mod spec_cache;
 mod submit;
 mod worker_backoffs;
 
+pub use access::AuditSink;
 pub use api::{ControlLimits, ControlService, Coordinator, MAX_CONTROL_MESSAGE, PASSED_ON};
 pub use config::{ApplyHook, Bootstrap, CoordinatorConfig, ViolationHook};
 pub use holdfast_raft::RaftConfig;
-pub use replica::ProposeLatency;
 pub use server::CoordinatorHandle;

@@ -8,6 +8,7 @@ use holdfast_ledger::Ledger;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::access::switch;
 use crate::config::CoordinatorConfig;
 use crate::core::Core;
 
@@ -24,14 +25,15 @@ fn marker(config: &CoordinatorConfig) -> String {
     format!("{}/tls-only", config.raft.data_dir)
 }
 
-/// Refuses plaintext if this node did so before its restart.
+/// Refuses plaintext if this node did so before its restart, or runs with `--secure`.
 pub(crate) async fn recall(config: &CoordinatorConfig, env: &Env) {
     let (disk, path) = (Arc::clone(&env.disk), marker(config));
     // A directory that cannot be read stops the start anyway.
-    if env
-        .blocking(move || disk.exists(&path))
-        .await
-        .unwrap_or(true)
+    if config.secure
+        || env
+            .blocking(move || disk.exists(&path))
+            .await
+            .unwrap_or(true)
     {
         config.plaintext.refuse();
     }
@@ -39,7 +41,11 @@ pub(crate) async fn recall(config: &CoordinatorConfig, env: &Env) {
 
 /// Waits until every process has TLS, and then refuses plaintext.
 pub(crate) async fn end_after_upgrade(core: Arc<Core>) {
-    while !core.replica.read(all_have_tls) {
+    // Without TLS anybody could pose as a coordinator, so requiring authentication ends it too.
+    while !core
+        .replica
+        .read(|ledger| all_have_tls(ledger) || switch::is_on(ledger))
+    {
         let pause = tokio::time::sleep(CHECK_EVERY);
         if core.closing.run_until_cancelled(pause).await.is_none() {
             return;
@@ -57,7 +63,7 @@ pub(crate) async fn end_after_upgrade(core: Arc<Core>) {
 }
 
 /// Missing workers count too: they may come back with the release that they had.
-fn all_have_tls(ledger: &Ledger) -> bool {
+pub(crate) fn all_have_tls(ledger: &Ledger) -> bool {
     ledger.command_level() >= LEVEL_WITH_TLS
         && (ledger.workers()).all(|worker| worker.version != RELEASE_WITHOUT_TLS)
 }

@@ -11,7 +11,6 @@ mod compute;
 mod disk;
 mod entropy;
 mod log_limit;
-mod memory_disk;
 mod net;
 mod peer;
 mod real;
@@ -24,9 +23,8 @@ pub use compute::Compute;
 pub use disk::{BlockFile, Disk};
 pub use entropy::Entropy;
 pub use log_limit::LogLimit;
-pub use memory_disk::MemoryDisk;
 pub use net::{Connection, Listener, Net, Socket};
-pub use peer::{Identity, PeerIdentity, PlaintextPolicy};
+pub use peer::{Identity, PeerIdentity, PlaintextPolicy, is_loopback};
 pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet};
 #[cfg(feature = "redb")]
 pub use redb_backend::RedbFile;

@@ -19,7 +19,7 @@ pub struct Connection {
     pub socket: Box<dyn Socket>,
     /// The peer's address, for logs and errors.
     pub peer: String,
-    /// What the peer of an accepted connection has proved about itself.
+    /// What the peer has proved about itself. A server that completed a TLS handshake is a node.
     pub identity: PeerIdentity,
 }
 

@@ -39,6 +39,7 @@ struct Cluster {
 impl Cluster {
     fn apply(&mut self, action: Action) -> (Outcome, Vec<Effect>) {
         let command = Command {
+            call: None,
             at: Timestamp::from_millis(1),
             action,
         };
@@ -278,6 +279,9 @@ fn members() -> Vec<MemberRecord> {
 
 fn set_up() -> Cluster {
     let mut cluster = Cluster::default();
+    cluster.apply(Action::RaiseLevel {
+        level: holdfast_ledger::COMMAND_LEVEL,
+    });
     cluster.apply(Action::RegisterSource {
         source: SourceRecord {
             name: "app".parse().expect("a name"),

@@ -8,8 +8,11 @@ use holdfast_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::access::AccessState;
 use crate::apply::Apply;
+use crate::audit::AuditLog;
 use crate::catalogue::Catalogue;
+use crate::chain_digest;
 use crate::command::Command;
 use crate::effect::Effect;
 use crate::hold::{FormerHold, FormerHoldKey, HoldRecord};
@@ -51,6 +54,8 @@ pub struct Ledger {
     pub(crate) catalogue: Catalogue,
     pub(crate) connections: BTreeMap<ConnectionName, ConnectionRecord>,
     pub(crate) users: BTreeMap<UserName, UserRecord>,
+    pub(crate) access: AccessState,
+    pub(crate) audit: AuditLog,
     pub(crate) requests: BTreeMap<RequestKey, JobId>,
     pub(crate) schedules: BTreeMap<ScheduleId, ScheduleRecord>,
     /// How long the chains of schedules are kept, by the schedule of fulls.
@@ -70,11 +75,15 @@ impl Ledger {
     /// Applies the entry at `position`. A refused command changes nothing but the position and the chain digest. The
     /// effects are what this command made newly pending, in a fixed order, each once.
     pub fn apply(&mut self, position: LogPosition, command: &Command) -> (Outcome, Vec<Effect>) {
-        let mut step = Apply::new(self, command.at);
+        let mut step = Apply::new(self, command);
         let outcome = step.perform(&command.action);
+        if let Some(call) = command.call.as_ref().filter(|_| outcome.took_effect()) {
+            step.record_call(call, &outcome);
+        }
         let effects = step.into_effects();
         self.applied = position;
-        self.chain = snapshot::fold_chain(self.chain, position, command, &outcome);
+        self.chain =
+            chain_digest::fold(self.chain, self.command_level, position, command, &outcome);
         (outcome, effects)
     }
 

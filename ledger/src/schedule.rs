@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use holdfast_types::{
     BackupTemplate, Fault, FormerKeys, JobId, Millis, OnFailure, OnPrevious, ScheduleId,
-    ScheduleKeys, ScheduledLayer, Timestamp,
+    ScheduleKeys, ScheduledLayer, Timestamp, added,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::access::Principal;
 
 /// How soon a run that failed is tried again where that is requested; doubled with each further failure.
 const FIRST_RETRY: Millis = Millis(60_000);
@@ -56,6 +58,9 @@ pub struct ScheduleRecord {
     pub keys_version: u32,
     /// Of incrementals: the keys from before, the newest first, as long as the newest chain may be one that was begun with them.
     pub former_keys: Vec<FormerKeys>,
+    /// Who created it. Its runs have the same owner.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub owner: Principal,
 }
 
 /// A run of a schedule.

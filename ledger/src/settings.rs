@@ -31,6 +31,8 @@ pub enum Setting {
     CompactAfter,
     /// How long a job waits for a party that is away, slow or full before it fails.
     OutageLimit,
+    /// Whether callers without credentials are refused: 0 or 1.
+    RequireAuthentication,
 }
 
 const KIB: u64 = 1 << 10;
@@ -40,7 +42,7 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 
 impl Setting {
     /// Every setting.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::LeaseTtl,
         Self::MaxTaskAttempts,
         Self::TaskBackoff,
@@ -51,6 +53,7 @@ impl Setting {
         Self::MaxJobs,
         Self::CompactAfter,
         Self::OutageLimit,
+        Self::RequireAuthentication,
     ];
 
     /// Its name, ending in its unit.
@@ -67,33 +70,7 @@ impl Setting {
             Self::MaxJobs => "max_jobs",
             Self::CompactAfter => "compact_at_layers",
             Self::OutageLimit => "outage_limit_ms",
-        }
-    }
-
-    /// What it does, as one sentence.
-    #[must_use]
-    pub fn description(self) -> &'static str {
-        match self {
-            Self::LeaseTtl => "how long a worker may be silent before its leases end",
-            Self::MaxTaskAttempts => {
-                "not used any more; a coordinator of an older release reads it: how often a task may fail without progress before its job fails"
-            }
-            Self::TaskBackoff => {
-                "how long a failed task rests before it is tried again; doubled with each failure in a row"
-            }
-            Self::PartSize => "logical bytes after which a worker closes a part and checkpoints it",
-            Self::SpanSize => "logical bytes that a planner aims at for one span",
-            Self::PartListThreshold => {
-                "objects after which the file list of a backup is moved to the collection"
-            }
-            Self::JobRetention => "how long finished jobs are kept",
-            Self::MaxJobs => "how many jobs may be under way at once",
-            Self::CompactAfter => {
-                "incrementals of a size after which a schedule's chain has them merged into one layer; 0: never"
-            }
-            Self::OutageLimit => {
-                "how long a job waits for a member, a store or a worker that is away, slow or full before it fails"
-            }
+            Self::RequireAuthentication => "require_authentication",
         }
     }
 
@@ -109,7 +86,7 @@ impl Setting {
             Self::PartListThreshold => 8_192,
             Self::JobRetention => 14 * DAY_MS,
             Self::MaxJobs => 1_000,
-            Self::CompactAfter => 0,
+            Self::CompactAfter | Self::RequireAuthentication => 0,
             Self::OutageLimit => DAY_MS,
         }
     }
@@ -128,6 +105,7 @@ impl Setting {
             Self::MaxJobs => 1..=10_000,
             Self::CompactAfter => 0..=1_000,
             Self::OutageLimit => 0..=3_650 * DAY_MS,
+            Self::RequireAuthentication => 0..=1,
         }
     }
 

@@ -8,6 +8,6 @@ mod tls;
 
 pub use cluster_key::ClusterKey;
 pub use logging::{LogFormat, init_logging};
-pub use password::verifier_of;
+pub use password::{password_matches, verifier_of};
 pub use supervisor::{Backoff, Busy, Supervised, supervise};
 pub use tls::{NODE_USER, Tls, TlsOptions};

@@ -6,7 +6,6 @@ use std::str::FromStr;
 
 use crate::digest::Digest;
 use crate::error::{ErrorCode, Fault};
-use crate::schedule::ScheduleId;
 use crate::time::Timestamp;
 
 macro_rules! numeric_id {
@@ -197,6 +196,10 @@ name_id! {
     ConnectionName, "connection"
 }
 name_id! {
+    /// The name of a token, by which it is listed and revoked.
+    TokenName, "token"
+}
+name_id! {
     /// A client's idempotency key: the same key never makes two jobs.
     RequestKey, "request key"
 }
@@ -250,6 +253,13 @@ impl RequestKey {
         Self(format!("{RUN}{schedule}-{full}{LAST}"))
     }
 
+    /// The schedule whose run, expiry or last incremental has this key.
+    #[must_use]
+    pub fn schedule(&self) -> Option<ScheduleId> {
+        let (id, _) = self.0.strip_prefix(RUN)?.split_once('-')?;
+        id.parse().ok().map(ScheduleId)
+    }
+
     /// Whether it is the key of an expiry that a schedule brought about.
     #[must_use]
     pub fn is_of_an_expiry(&self) -> bool {
@@ -260,5 +270,25 @@ impl RequestKey {
     #[must_use]
     pub fn is_of_a_run(&self) -> bool {
         self.0.starts_with(RUN)
+    }
+}
+
+/// A schedule. Chosen like a [`JobId`].
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
+#[serde(transparent)]
+pub struct ScheduleId(pub u64);
+
+impl From<JobId> for ScheduleId {
+    /// A schedule's id is drawn as one of a job: the two never meet, for each is drawn once.
+    fn from(id: JobId) -> Self {
+        Self(id.0)
+    }
+}
+
+impl fmt::Display for ScheduleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
     }
 }

@@ -1,8 +1,8 @@
 //! [`ControlApi`] in process.
 
 use async_trait::async_trait;
-use holdfast_client::{ControlApi, Credential, JobStream, Verifiers};
-use holdfast_ledger::{Action, Job, Outcome};
+use holdfast_client::{ControlApi, JobStream};
+use holdfast_ledger::{AccessChange, Action, Job, Outcome, Setting};
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
 use holdfast_types::{
@@ -15,11 +15,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::job_filter::JobFilter;
-use super::job_view::{ViewContext, job_view, listed_view};
-use super::passing::LeaderChannel;
+use super::job_view::{job_view, listed_view};
+use super::passing::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::{
-    check, cluster, collections, connections, holds, keys, protection, residency, users, watch,
+    ViewContext, check, cluster, collections, connections, holds, keys, protection, residency,
+    users, watch,
 };
+use crate::access::{audit, call, manage, status, switch};
 use crate::core::Core;
 use crate::replica::unexpected;
 use crate::{retention, schedule, submit};
@@ -47,15 +49,19 @@ impl fmt::Debug for Coordinator {
 }
 
 impl Coordinator {
-    /// The API of a node; `passes_on` says whether questions that the leader answers better are passed on to it.
-    pub(crate) fn new(core: Arc<Core>, passes_on: bool) -> Self {
-        Self {
-            core,
-            leader: passes_on.then(Arc::default),
-        }
+    /// The API of a node.
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        let leader = Some(Arc::default());
+        Self { core, leader }
     }
 
-    pub(super) fn core(&self) -> &Core {
+    /// The variant that passes no question on to the leader.
+    pub(crate) fn local(&self) -> Self {
+        let core = Arc::clone(&self.core);
+        Self { core, leader: None }
+    }
+
+    pub(crate) fn core(&self) -> &Arc<Core> {
         &self.core
     }
 
@@ -66,6 +72,7 @@ impl Coordinator {
     /// Asks the leader, if it is another node; `None` if this node has to answer by itself.
     pub(super) async fn ask<Q, A, F>(
         &self,
+        limit: Duration,
         question: Q,
         call: impl FnOnce(
             v1::control_client::ControlClient<tonic::transport::Channel>,
@@ -75,23 +82,10 @@ impl Coordinator {
     where
         F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
     {
-        self.leader.as_ref()?.ask(&self.core, question, call).await
-    }
-
-    /// The same for what the leader has workers do first.
-    pub(super) async fn ask_longer<Q, A, F>(
-        &self,
-        question: Q,
-        call: impl FnOnce(
-            v1::control_client::ControlClient<tonic::transport::Channel>,
-            tonic::Request<Q>,
-        ) -> F,
-    ) -> Option<Result<A, Fault>>
-    where
-        F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
-    {
-        let (leader, limit) = (self.leader.as_ref()?, check::PASSED_TIMEOUT);
-        leader.ask_within(&self.core, limit, question, call).await
+        self.leader
+            .as_ref()?
+            .ask(&self.core, limit, question, call)
+            .await
     }
 
     /// This node's own view of a job.
@@ -114,7 +108,7 @@ impl Coordinator {
     }
 
     /// Waits until this node's state is current, for a while. What it says is right either way, only perhaps not the newest.
-    async fn freshen(&self) -> Result<(), Fault> {
+    pub(crate) async fn freshen(&self) -> Result<(), Fault> {
         match tokio::time::timeout(FRESH_WAIT, self.core.replica.linearizable()).await {
             Ok(result) => result,
             Err(_) => Err(Fault::new(
@@ -186,15 +180,6 @@ fn read_verb(text: &str) -> Result<ControlVerb, Fault> {
 }
 
 #[async_trait]
-impl Verifiers for Coordinator {
-    async fn credential(&self, user: &str) -> Result<Option<Credential>, Fault> {
-        // Of a state that may be old, a user who was dropped could come in, or one whose password was changed by the former one.
-        self.freshen().await?;
-        users::credential(&self.core, user)
-    }
-}
-
-#[async_trait]
 impl ControlApi for Coordinator {
     async fn submit_backup(
         &self,
@@ -235,7 +220,7 @@ impl ControlApi for Coordinator {
     async fn get_job(&self, job: u64) -> Result<v1::Job, Fault> {
         let question = v1::GetJobRequest { job };
         let answer = self
-            .ask(question, |mut client, request| async move {
+            .ask(ANSWER_TIMEOUT, question, |mut client, request| async move {
                 client.get_job(request).await
             })
             .await;
@@ -248,7 +233,7 @@ impl ControlApi for Coordinator {
     async fn list_jobs(&self, request: v1::ListJobsRequest) -> Result<v1::ListJobsResponse, Fault> {
         let filter = JobFilter::read(&request)?;
         let answer = self
-            .ask(request, |mut client, request| async move {
+            .ask(ANSWER_TIMEOUT, request, |mut client, request| async move {
                 client.list_jobs(request).await
             })
             .await;
@@ -262,12 +247,13 @@ impl ControlApi for Coordinator {
         {
             return Err(fault);
         }
+        let is_visible = call::visible_jobs();
         Ok(self.with_seen(|core, seen| {
             core.replica.read(|ledger| {
                 let mut listed: Vec<&Job> = ledger
                     .jobs()
                     .filter(|job| filter.shows(job.state(), job.finished_at(), seen.now))
-                    .filter(|job| filter.is_asked_for(job))
+                    .filter(|job| filter.is_asked_for(job) && is_visible(job))
                     .collect();
                 listed.sort_by_key(|job| (job.state().is_terminal(), Reverse(job.id())));
                 v1::ListJobsResponse {
@@ -345,9 +331,9 @@ impl ControlApi for Coordinator {
             .filter(|member| !member.clear_password)
             .map(|member| member.name.clone())
             .collect();
-        let change = |source: SourceRecord| Action::ChangeSource {
-            source: source.name.clone(),
-            record: Some(Box::new(source)),
+        let change = |source: SourceRecord| Action::UpdateSource {
+            source,
+            track_moves: true,
         };
         let mut view = self.change_source(request, before.as_ref(), change).await?;
         if let Some(before) = &before {
@@ -358,8 +344,10 @@ impl ControlApi for Coordinator {
 
     async fn drop_source(&self, name: &str) -> Result<(), Fault> {
         let source: SourceName = name.parse()?;
-        let record = None;
-        let forget = Action::ChangeSource { source, record };
+        let forget = Action::DropSource {
+            source,
+            track_moves: true,
+        };
         self.core.replica.make(forget).await
     }
 
@@ -373,9 +361,11 @@ impl ControlApi for Coordinator {
         request: v1::CheckSourceRequest,
     ) -> Result<v1::CheckSourceResponse, Fault> {
         let asked = self
-            .ask_longer(request.clone(), |mut client, request| async move {
-                client.check_source(request).await
-            })
+            .ask(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, request| async move { client.check_source(request).await },
+            )
             .await;
         if let Some(answer) = asked {
             return answer;
@@ -388,9 +378,11 @@ impl ControlApi for Coordinator {
         request: v1::SubmitRestoreRequest,
     ) -> Result<v1::CheckRestoreResponse, Fault> {
         let asked = self
-            .ask_longer(request.clone(), |mut client, request| async move {
-                client.check_restore(request).await
-            })
+            .ask(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, request| async move { client.check_restore(request).await },
+            )
             .await;
         if let Some(answer) = asked {
             return answer;
@@ -403,9 +395,11 @@ impl ControlApi for Coordinator {
         request: v1::ShowBackupRequest,
     ) -> Result<v1::ShowDefinitionsResponse, Fault> {
         let asked = self
-            .ask_longer(request.clone(), |mut client, request| async move {
-                client.show_definitions(request).await
-            })
+            .ask(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, request| async move { client.show_definitions(request).await },
+            )
             .await;
         if let Some(answer) = asked {
             return answer;
@@ -435,9 +429,11 @@ impl ControlApi for Coordinator {
         request: v1::CheckConnectionRequest,
     ) -> Result<v1::CheckConnectionResponse, Fault> {
         let asked = self
-            .ask_longer(request.clone(), |mut client, request| async move {
-                client.check_connection(request).await
-            })
+            .ask(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, request| async move { client.check_connection(request).await },
+            )
             .await;
         if let Some(answer) = asked {
             return answer;
@@ -528,6 +524,7 @@ impl ControlApi for Coordinator {
     async fn cluster_status(&self) -> Result<v1::ClusterStatusResponse, Fault> {
         let leaders = self
             .ask(
+                ANSWER_TIMEOUT,
                 v1::ClusterStatusRequest {},
                 |mut client, request| async move { client.cluster_status(request).await },
             )
@@ -549,6 +546,10 @@ impl ControlApi for Coordinator {
             .map(|member| (NodeId(member.node), member.address))
             .collect();
         let cluster = cluster::init_cluster(&self.core, &members).await?;
+        if request.secure {
+            let context = "the cluster is initialised, but does not require authentication yet";
+            (switch::set(&self.core, 1).await).map_err(|fault| fault.context(context))?;
+        }
         Ok(v1::InitClusterResponse {
             cluster_id: cluster.to_string(),
         })
@@ -590,10 +591,86 @@ impl ControlApi for Coordinator {
     }
 
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault> {
+        if name == Setting::RequireAuthentication.name() {
+            return switch::set(&self.core, value).await;
+        }
         let name = name.to_owned();
         self.core
             .replica
             .make(Action::SetSetting { name, value })
             .await
+    }
+
+    async fn grant_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        manage::change_role(&self.core, request, AccessChange::Grant).await
+    }
+
+    async fn revoke_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        manage::change_role(&self.core, request, AccessChange::Revoke).await
+    }
+
+    async fn list_grants(
+        &self,
+        request: v1::ListGrantsRequest,
+    ) -> Result<v1::ListGrantsResponse, Fault> {
+        self.freshen().await?;
+        Ok(manage::list_grants(&self.core, &request.user))
+    }
+
+    async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::NewToken, Fault> {
+        manage::create_token(&self.core, request).await
+    }
+
+    async fn list_tokens(&self) -> Result<v1::ListTokensResponse, Fault> {
+        audit::flush_for_reading(&self.core).await;
+        self.freshen().await?;
+        Ok(manage::list_tokens(&self.core))
+    }
+
+    async fn revoke_token(&self, name: &str) -> Result<(), Fault> {
+        manage::revoke_token(&self.core, name).await
+    }
+
+    async fn login(&self, request: v1::LoginRequest) -> Result<v1::NewToken, Fault> {
+        manage::login(&self.core, request).await
+    }
+
+    async fn who_am_i(&self) -> Result<v1::Caller, Fault> {
+        Ok(manage::who_am_i(&self.core))
+    }
+
+    async fn allow_store(
+        &self,
+        request: v1::AllowedStore,
+    ) -> Result<v1::AllowStoreResponse, Fault> {
+        manage::change_store(&self.core, request, AccessChange::Allow).await
+    }
+
+    async fn disallow_store(
+        &self,
+        request: v1::AllowedStore,
+    ) -> Result<v1::AllowStoreResponse, Fault> {
+        manage::change_store(&self.core, request, AccessChange::Disallow).await
+    }
+
+    async fn list_allowed_stores(&self) -> Result<v1::ListAllowedStoresResponse, Fault> {
+        self.freshen().await?;
+        Ok(manage::list_stores(&self.core))
+    }
+
+    async fn list_audit(
+        &self,
+        request: v1::ListAuditRequest,
+    ) -> Result<v1::ListAuditResponse, Fault> {
+        audit::flush_for_reading(&self.core).await;
+        self.freshen().await?;
+        audit::list(&self.core, &request)
+    }
+
+    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
+        Ok(match self.passes_on() {
+            true => status::of_cluster(&self.core).await,
+            false => status::own(&self.core),
+        })
     }
 }

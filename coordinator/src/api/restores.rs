@@ -4,6 +4,8 @@ use holdfast_proto::v1;
 use holdfast_types::Fault;
 
 use super::coordinator::Coordinator;
+use super::passing::CHECK_TIMEOUT;
+use crate::access::call;
 use crate::submit;
 
 impl Coordinator {
@@ -20,12 +22,15 @@ impl Coordinator {
                 request.request_key = format!("auto-{a:016x}{b:016x}");
             }
             let asked = self
-                .ask_longer(request.clone(), |mut client, request| async move {
-                    client.submit_restore(request).await
-                })
+                .ask(
+                    CHECK_TIMEOUT,
+                    request.clone(),
+                    |mut client, request| async move { client.submit_restore(request).await },
+                )
                 .await;
             if let Some(answer) = asked {
-                return answer;
+                // The leader's command carries the audit entry.
+                return answer.inspect(|_| call::note_recorded());
             }
         }
         submit::submit_restore(self.core(), request).await

@@ -4,21 +4,20 @@ use holdfast_client::Credential;
 use holdfast_ledger::{Action, Outcome};
 use holdfast_node::verifier_of;
 use holdfast_proto::v1;
-use holdfast_types::{Fault, UserName, UserRecord};
-use zeroize::Zeroizing;
+use holdfast_types::{Fault, Secret, UserName, UserRecord};
 
 use crate::core::Core;
 use crate::replica::unexpected;
 
 /// Makes a user, or gives one another password.
 pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
-    let password = Zeroizing::new(request.password);
+    let password = Secret::new(request.password);
     let name: UserName = request.name.parse()?;
     let entropy = core.env.entropy.clone();
     // Hashing takes milliseconds by design.
     let hashing = core
         .env
-        .blocking(move || verifier_of(&password, entropy.as_ref()));
+        .blocking(move || verifier_of(password.expose(), entropy.as_ref()));
     let verifier = hashing.await?;
     let now = core.env.clock.now();
     let record = UserRecord {
@@ -33,9 +32,10 @@ pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::
     };
     match core.replica.propose(action).await? {
         // As the ledger has it, if this node has applied it already: the time of making stays.
-        Outcome::Done | Outcome::NoOp => Ok(core
-            .replica
-            .read(|ledger| view(ledger.user(&name).unwrap_or(&record)))),
+        Outcome::Done | Outcome::NoOp => Ok(v1::User {
+            changed: now.to_string(),
+            ..(core.replica).read(|ledger| view(ledger.user(&name).unwrap_or(&record)))
+        }),
         Outcome::Refused(fault) => Err(fault),
         other => Err(unexpected(&other)),
     }
@@ -55,8 +55,9 @@ pub(super) fn list(core: &Core) -> v1::ListUsersResponse {
     v1::ListUsersResponse { users }
 }
 
-/// What the password of a user is checked against; `None` if there are no users at all.
-pub(super) fn credential(core: &Core, user: &str) -> Result<Option<Credential>, Fault> {
+/// What the password of a user is checked against; `None` if there are no users, and none
+/// are required.
+pub(crate) fn credential(core: &Core, user: &str) -> Result<Option<Credential>, Fault> {
     let key = &core.config.cluster_key;
     // A name that nobody can have is treated like one that nobody has.
     let name: Option<UserName> = user.parse().ok();
@@ -64,7 +65,8 @@ pub(super) fn credential(core: &Core, user: &str) -> Result<Option<Credential>, 
         let found = name.as_ref().and_then(|name| ledger.user(name));
         (found.cloned(), ledger.users().next().is_none())
     });
-    if is_empty {
+    // A stranger must not learn that there are no users.
+    if is_empty && !core.requires_authentication() {
         return Ok(None);
     }
     // Derived for everybody, so that its time does not tell who is there; to unseal the other one takes microseconds.

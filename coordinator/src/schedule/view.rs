@@ -77,6 +77,7 @@ impl<'a> Viewer<'a> {
         v1::Schedule {
             id: record.id.0,
             label: record.label.clone(),
+            owner: record.owner.to_string(),
             status: if record.is_active() {
                 "ACTIVE"
             } else {
@@ -126,8 +127,7 @@ impl<'a> Viewer<'a> {
             },
             overdue_since: shown(overdue_since(ledger, record, now)),
             newest_backup: shown(newest(ledger, record)),
-            options: (!template.job_options.is_default())
-                .then(|| template.job_options.clone().into()),
+            options: v1::JobOptions::of(template.job_options.values()),
         }
     }
 

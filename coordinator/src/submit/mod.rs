@@ -12,14 +12,14 @@ mod verify;
 use holdfast_ledger::{Action, Ledger, Outcome, Setting};
 use holdfast_proto::v1;
 use holdfast_types::{
-    ErrorCode, Fault, HoldId, JobId, JobOptions, JobSpec, Locality, RequestKey, SourceKind,
+    ErrorCode, Fault, HoldId, JobId, JobKind, JobOptions, JobSpec, Locality, RequestKey,
     SourceName, Timestamp,
 };
 
 use crate::api::path_of;
 use crate::core::Core;
 
-pub(crate) use backup::{is_alone, submit_backup, submit_scheduled, writer};
+pub(crate) use backup::{is_alone, submit_scheduled, writer};
 pub(crate) use compaction::submit_due_compaction;
 pub(crate) use restore::{restore_spec, submit_restore, whole_chain_spec};
 pub(crate) use schedulable::read_template;
@@ -59,7 +59,7 @@ fn execution_locality(text: &str) -> Result<Locality, Fault> {
 
 /// The options that jobs of all kinds of sources have in common, as far as this kind knows them.
 pub(crate) fn job_options(wire: Option<v1::JobOptions>) -> Result<JobOptions, Fault> {
-    wire.map_or_else(|| Ok(JobOptions::default()), JobOptions::try_from)
+    wire.unwrap_or_default().read()
 }
 
 /// Refuses options that a source does not know.
@@ -69,24 +69,7 @@ pub(crate) fn check_options_of(
     options: &JobOptions,
 ) -> Result<(), Fault> {
     let (_, source) = backup::identify(ledger, source)?;
-    check_job_options(options, source.kind)
-}
-
-/// Refuses options that a kind of source does not know: none is ever ignored.
-fn check_job_options(options: &JobOptions, kind: SourceKind) -> Result<(), Fault> {
-    let unknown = JobOptions {
-        strict: false,
-        give_up_after: None,
-        ..options.clone()
-    };
-    match unknown.given().first() {
-        Some(option) if !kind.is_logged() => Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!("cannot use {option} with a source of kind {kind}"),
-        )
-        .hint("name the databases or tables that are wanted")),
-        _ => Ok(()),
-    }
+    options.check(JobKind::Backup, source.kind)
 }
 
 /// The job that this request key made before.
@@ -174,4 +157,17 @@ fn path_of_job(core: &Core, job: JobId) -> String {
             .map(|job| path_of(job.spec()))
             .unwrap_or_default()
     })
+}
+
+/// Accepts a backup.
+pub(crate) async fn submit_backup(
+    core: &Core,
+    request: v1::SubmitBackupRequest,
+) -> Result<v1::SubmitJobResponse, Fault> {
+    own_key(&request.request_key)?;
+    if let Some(v1::submit_backup_request::Layer::Compact(_)) = &request.layer {
+        return compaction::submit_compaction(core, request).await;
+    }
+    let accepted = submit_scheduled(core, request, Vec::new()).await?;
+    Ok(accepted.response)
 }

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use object_store::client::StaticCredentialProvider;
 use object_store::gcp::{GcpCredential, GcpCredentialProvider, GoogleCloudStorageBuilder};
@@ -15,11 +15,11 @@ use zeroize::Zeroizing;
 
 use super::error_tables::{ErrorClass, GOOGLE_KMS};
 use super::exchange::{
-    KmsClient, KmsEnvironment, KmsResponse, from_base64, refused, request, to_base64, wrapped,
+    KmsClient, KmsEnvironment, from_base64, refused, request, to_base64, wrapped,
 };
-use super::uri::{Parameters, invalid};
+use super::parameters::{Parameters, invalid};
+use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
-use crate::secret::Secret;
 
 const HOST: &str = "https://cloudkms.googleapis.com";
 const CREDENTIALS_WITHIN: Duration = Duration::from_secs(10);

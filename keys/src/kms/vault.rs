@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::{Env, without_mark};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -13,12 +13,10 @@ use url::Url;
 use zeroize::Zeroizing;
 
 use super::error_tables::{ErrorClass, VAULT};
-use super::exchange::{
-    KmsClient, KmsEnvironment, KmsResponse, from_base64, refused, request, to_base64,
-};
-use super::uri::{Parameters, invalid};
+use super::exchange::{KmsClient, KmsEnvironment, from_base64, refused, request, to_base64};
+use super::parameters::{Parameters, invalid};
+use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
-use crate::secret::Secret;
 
 /// The mount of AppRole logins unless told otherwise.
 const APPROLE: &str = "approle";

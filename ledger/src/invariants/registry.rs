@@ -52,36 +52,11 @@ pub enum InvariantId {
     S3,
     /// See [`InvariantId::sentence`].
     K1,
+    /// See [`InvariantId::sentence`].
+    A1,
 }
 
 impl InvariantId {
-    /// Every invariant.
-    pub const ALL: [Self; 23] = [
-        Self::J1,
-        Self::J2,
-        Self::J3,
-        Self::J4,
-        Self::J5,
-        Self::J6,
-        Self::J7,
-        Self::J8,
-        Self::J9,
-        Self::J10,
-        Self::J11,
-        Self::J12,
-        Self::J13,
-        Self::C4,
-        Self::B1,
-        Self::B2,
-        Self::H1,
-        Self::H2,
-        Self::H3,
-        Self::S1,
-        Self::S2,
-        Self::S3,
-        Self::K1,
-    ];
-
     /// Its name, as in `docs/INVARIANTS.md`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -109,6 +84,7 @@ impl InvariantId {
             Self::S2 => "S2",
             Self::S3 => "S3",
             Self::K1 => "K1",
+            Self::A1 => "A1",
         }
     }
 
@@ -151,6 +127,7 @@ impl InvariantId {
                 "how long chains are kept is said for schedules of fulls, whose expiries remove chains of a collection one at a time"
             }
             Self::K1 => "what is computed from the state equals the state",
+            Self::A1 => "no role, token or allowed store outlives its user or its source",
         }
     }
 }

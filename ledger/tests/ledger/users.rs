@@ -67,6 +67,7 @@ fn verifiers_and_users_have_bounds() {
     for number in 0..10_000 {
         let index = world.ledger.applied().index + 1;
         let command = Command {
+            call: None,
             at: Timestamp::from_millis(1),
             action: put(&format!("u{number}"), 1, false),
         };

@@ -64,7 +64,11 @@ impl Net for TlsNet {
         let Connection { socket, peer, .. } = net.connect_within(address, round_trip).await?;
         let handshake = self.handshake(socket, address);
         let error = match tokio::time::timeout(ROUND_TRIPS * round_trip, handshake).await? {
-            Ok(open) => return Ok(Connection::new(Box::new(GuardedSocket::Open(open)), peer)),
+            Ok(open) => {
+                let connection = Connection::new(Box::new(GuardedSocket::Open(open)), peer);
+                connection.identity.set(Identity::Node);
+                return Ok(connection);
+            }
             Err(error) => error,
         };
         match tls_error(&error) {

@@ -1,6 +1,7 @@
 //! Handshakes over real loopback sockets.
 
-use holdfast_env::{Clock, Connection, Env, Identity, MemoryDisk, Net, PlaintextPolicy};
+use holdfast_env::{Clock, Connection, Env, Identity, Net, PlaintextPolicy};
+use holdfast_env_testing::MemoryDisk;
 use holdfast_types::{ErrorCode, Fault, Timestamp};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::io;

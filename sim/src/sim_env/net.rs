@@ -82,7 +82,8 @@ impl Listener for SimListener {
 #[cfg(test)]
 mod tests {
     use crate::sim_env::{Lag, Skew, env};
-    use holdfast_env::{Env, MemoryDisk};
+    use holdfast_env::Env;
+    use holdfast_env_testing::MemoryDisk;
     use holdfast_node::ClusterKey;
     use holdfast_proto::{ChannelOptions, channel, incoming};
     use std::cell::Cell;

@@ -8,9 +8,9 @@ use holdfast_types::{
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::api::look_at_all;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
+use crate::member_checks::look_at_all;
 
 /// Whoever asked for the restore waits for what the members say.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ pub(super) async fn free_names(
     exclude: &ExclusionPatterns,
     utc_offset: i32,
 ) -> Option<String> {
-    if !spec.into_existing || !spec.kind.is_logged() {
+    if !spec.into_existing || !spec.kind.descriptor().has_schemas {
         return None;
     }
     let Some(present) = core.current_term.present() else {

@@ -39,7 +39,10 @@ impl Trio {
             .collect();
         trio.nodes[&1]
             .api()
-            .init_cluster(v1::InitClusterRequest { members })
+            .init_cluster(v1::InitClusterRequest {
+                members,
+                secure: false,
+            })
             .await
             .expect("founded");
         trio.leader().await;

@@ -1,0 +1,203 @@
+//! A session, and the rights that it has at present.
+
+use holdfast_ledger::{AuditEntry, Ledger, Principal, TokenRecord};
+use holdfast_types::{Digest, ErrorCode, Fault, Role, RoleGrant, SourceName, Timestamp, UserName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+use crate::core::Core;
+
+/// What a caller has proved. It says nothing about roles: those are looked up for each call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Subject {
+    /// Nothing.
+    Anonymous,
+    /// Nothing, but the front end trusts the connection.
+    Trusted,
+    /// It holds the cluster key.
+    Root,
+    /// It holds this user's client certificate.
+    Certificate(UserName),
+    /// It knows the password that this user got at this time.
+    Password(UserName, Timestamp),
+    /// It knows the secret with this digest.
+    Token(Digest),
+}
+
+/// A caller, and where it comes from.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub(super) subject: Subject,
+    /// The client's `host:port`.
+    pub(super) address: String,
+    /// `grpc`, `sql` or `http`.
+    pub(super) interface: String,
+}
+
+/// What a session may do now.
+#[derive(Debug, Clone)]
+pub(super) struct Rights {
+    pub(super) principal: Principal,
+    pub(super) grants: BTreeSet<RoleGrant>,
+    /// The caller is an admin only because authentication is not required.
+    pub(super) by_default: bool,
+}
+
+impl Subject {
+    pub(super) fn method(&self) -> &'static str {
+        match self {
+            Self::Anonymous => "none",
+            Self::Trusted => "trust",
+            Self::Root => "key",
+            Self::Certificate(_) => "certificate",
+            Self::Password(..) => "password",
+            Self::Token(_) => "token",
+        }
+    }
+
+    pub(super) fn is_anonymous(&self) -> bool {
+        matches!(self, Self::Anonymous | Self::Trusted)
+    }
+
+    /// The name to record for the subject, even if it has lost its rights.
+    fn principal(&self, ledger: &Ledger) -> Principal {
+        match self {
+            Self::Anonymous | Self::Trusted => Principal::Anonymous,
+            Self::Root => Principal::Root,
+            Self::Certificate(user) | Self::Password(user, _) => Principal::User(user.clone()),
+            Self::Token(digest) => {
+                (ledger.token(digest).map(TokenRecord::principal)).unwrap_or_default()
+            }
+        }
+    }
+
+    /// Looks the rights up in this coordinator's state.
+    pub(super) fn rights(&self, core: &Core) -> Result<Rights, Fault> {
+        let (required, now) = (core.requires_authentication(), core.env.clock.now());
+        core.replica.read(|ledger| {
+            let admin = BTreeSet::from([RoleGrant {
+                role: Role::Admin,
+                source: None,
+            }]);
+            let of_user = |name: &UserName| {
+                ledger.user(name).ok_or_else(not_accepted)?;
+                Ok::<_, Fault>(ledger.grants_of(name).cloned())
+            };
+            let granted = match self {
+                Self::Anonymous | Self::Trusted if required => return Err(no_credentials()),
+                Self::Anonymous | Self::Trusted => None,
+                Self::Root => Some(admin.clone()),
+                Self::Certificate(name) => of_user(name)?,
+                Self::Password(name, since) => match ledger.user(name) {
+                    Some(user) if user.changed_at == *since => of_user(name)?,
+                    _ => return Err(not_accepted()),
+                },
+                Self::Token(digest) => {
+                    let token = ledger.token(digest).ok_or_else(not_accepted)?;
+                    if now >= token.expires_at {
+                        return Err(expired(token.expires_at));
+                    }
+                    match &token.user {
+                        Some(name) => of_user(name)?,
+                        None => Some(token.grants.clone()),
+                    }
+                }
+            };
+            let by_default = granted.is_none() && !required;
+            Ok(Rights {
+                principal: self.principal(ledger),
+                grants: granted.or(by_default.then_some(admin)).unwrap_or_default(),
+                by_default,
+            })
+        })
+    }
+}
+
+impl Session {
+    /// The client's address without its port.
+    pub(super) fn host(&self) -> &str {
+        let host = self.address.rsplit_once(':').map(|(host, _)| host);
+        host.unwrap_or(&self.address).trim_matches(['[', ']'])
+    }
+
+    /// Begins the audit entry of a call.
+    pub(super) fn entry(&self, core: &Core, action: &str) -> AuditEntry {
+        AuditEntry {
+            at: core.env.clock.now(),
+            caller: core.replica.read(|ledger| self.subject.principal(ledger)),
+            method: self.subject.method().to_owned(),
+            address: self.host().to_owned(),
+            interface: self.interface.clone(),
+            action: action.to_owned(),
+            count: 1,
+            ..AuditEntry::default()
+        }
+    }
+}
+
+impl Rights {
+    /// Whether a role covers this source, or with `None` the whole cluster.
+    pub(super) fn has(&self, role: Role, source: Option<&str>) -> bool {
+        self.grants.iter().any(|grant| {
+            let scope = grant.source.as_ref().map(SourceName::as_str);
+            grant.role.includes(role) && (scope.is_none() || scope == source)
+        })
+    }
+
+    /// Whether the caller has a role on the cluster or on any source.
+    pub(super) fn has_anywhere(&self, role: Role) -> bool {
+        self.grants.iter().any(|grant| grant.role.includes(role))
+    }
+
+    pub(super) fn is_admin(&self) -> bool {
+        self.has(Role::Admin, None)
+    }
+
+    pub(super) fn sees(&self, source: &str) -> bool {
+        self.has(Role::Viewer, Some(source))
+    }
+
+    pub(super) fn sees_scope(&self, scope: Option<&SourceName>) -> bool {
+        self.has(Role::Viewer, scope.map(SourceName::as_str))
+    }
+
+    pub(super) fn is_user(&self, name: &str) -> bool {
+        matches!(&self.principal, Principal::User(user) if user.as_str() == name)
+    }
+
+    pub(super) fn owns(&self, owner: &Principal) -> bool {
+        *owner != Principal::Anonymous && *owner == self.principal
+    }
+
+    /// The error for a missing right. `needed` completes "this needs …".
+    pub(super) fn denied(&self, needed: impl std::fmt::Display) -> Fault {
+        let message = format!(
+            "permission denied for {}: this needs {needed}",
+            self.principal
+        );
+        Fault::new(ErrorCode::PermissionDenied, message)
+            .hint("ask an admin of the cluster; `holdfast whoami` shows your roles")
+    }
+}
+
+/// The one answer to wrong credentials. It does not say whether the user or token exists.
+pub(super) fn not_accepted() -> Fault {
+    Fault::new(ErrorCode::Unauthenticated, "authentication failed")
+        .hint("the credentials are wrong or no longer valid: log in again, or use another token")
+}
+
+fn no_credentials() -> Fault {
+    Fault::new(
+        ErrorCode::Unauthenticated,
+        "this cluster requires authentication",
+    )
+    .hint("run `holdfast login`, or use a token, a client certificate or the cluster key")
+}
+
+fn expired(at: Timestamp) -> Fault {
+    Fault::new(
+        ErrorCode::Unauthenticated,
+        format!("the token expired at {at}"),
+    )
+    .hint("log in again, or ask an admin for a new token")
+}

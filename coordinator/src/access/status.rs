@@ -1,0 +1,111 @@
+//! What an admin should know before and after requiring authentication.
+
+use futures::future::join_all;
+use holdfast_proto::v1;
+use holdfast_types::{Millis, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Session, lock};
+use crate::api::ask_peer;
+use crate::core::Core;
+
+/// How long a client without credentials stays listed.
+const LISTED_FOR: Millis = Millis(7 * 24 * 3600 * 1000);
+/// Clients listed per coordinator. One more replaces the one that was seen longest ago.
+const MAX_CLIENTS: usize = 1024;
+
+#[derive(Debug, Default)]
+struct Visits {
+    calls: u64,
+    last_action: &'static str,
+    last_seen: Timestamp,
+}
+
+/// The clients that came without credentials, by host and interface.
+#[derive(Debug, Default)]
+pub(super) struct AnonymousClients(BTreeMap<(String, String), Visits>);
+
+impl AnonymousClients {
+    pub(super) fn note(&mut self, session: &Session, action: &'static str, now: Timestamp) {
+        let key = (session.host().to_owned(), session.interface.clone());
+        let visits = self.0.entry(key).or_default();
+        (visits.last_action, visits.last_seen) = (action, now);
+        visits.calls += 1;
+        if self.0.len() > MAX_CLIENTS {
+            let oldest = self.0.iter().min_by_key(|(_, visits)| visits.last_seen);
+            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
+                self.0.remove(&oldest);
+            }
+        }
+    }
+}
+
+/// This coordinator's own part.
+pub(crate) fn own(core: &Core) -> v1::SecurityStatusResponse {
+    let (node, now) = (core.config.raft.node.0, core.env.clock.now());
+    let authentication_required = core.requires_authentication();
+    let mut anonymous_clients = Vec::new();
+    for ((address, interface), visits) in &lock(&core.access.anonymous).0 {
+        if now.since(visits.last_seen) <= LISTED_FOR {
+            anonymous_clients.push(v1::AnonymousClient {
+                address: address.clone(),
+                interface: interface.clone(),
+                node,
+                calls: visits.calls,
+                last_action: visits.last_action.to_owned(),
+                last_seen: visits.last_seen.to_string(),
+            });
+        }
+    }
+    v1::SecurityStatusResponse {
+        authentication_required,
+        coordinators: vec![v1::CoordinatorSecurity {
+            node,
+            address: core.config.raft.advertised_address.clone(),
+            unknown: false,
+            authentication_required,
+            open: core.is_open(),
+            accepts_plaintext: core.config.plaintext.is_allowed(),
+        }],
+        anonymous_clients,
+        users_without_roles: core.replica.read(|ledger| {
+            let names = ledger.users().map(|user| &user.name);
+            let names = names.filter(|name| ledger.grants_of(name).is_none_or(BTreeSet::is_empty));
+            names.map(ToString::to_string).collect()
+        }),
+    }
+}
+
+/// The parts of all coordinators.
+pub(crate) async fn of_cluster(core: &Core) -> v1::SecurityStatusResponse {
+    let mut members = core.replica.members();
+    members.retain(|member| member.node != core.config.raft.node);
+    let questions = members.iter().map(|member| {
+        let question = v1::SecurityStatusRequest {};
+        ask_peer(
+            core,
+            &member.address,
+            question,
+            |mut client, request| async move { client.security_status(request).await },
+        )
+    });
+    let answers = join_all(questions).await;
+    let mut status = own(core);
+    for (member, answer) in members.iter().zip(answers) {
+        match answer {
+            Some(answer) => {
+                status.coordinators.extend(answer.coordinators);
+                status.anonymous_clients.extend(answer.anonymous_clients);
+            }
+            None => status.coordinators.push(v1::CoordinatorSecurity {
+                node: member.node.0,
+                address: member.address.clone(),
+                unknown: true,
+                ..v1::CoordinatorSecurity::default()
+            }),
+        }
+    }
+    let seen = |client: &v1::AnonymousClient| client.last_seen.parse::<Timestamp>().ok();
+    (status.anonymous_clients).sort_by_key(|client| std::cmp::Reverse(seen(client)));
+    status
+}
