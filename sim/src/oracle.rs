@@ -54,6 +54,9 @@ pub(crate) fn is_terminal(job: &v1::Job) -> bool {
 pub(crate) fn judge(fault: &Fault) -> Result<(), Failure> {
     match fault.code {
         ErrorCode::Internal => Err(Failure::Crash(format!("a defect was reported: {fault}"))),
+        ErrorCode::Unauthenticated | ErrorCode::PermissionDenied => Err(Failure::Crash(format!(
+            "a rightful caller was refused: {fault}"
+        ))),
         ErrorCode::Corrupted => Err(Failure::safety(
             "C1",
             "every object that a live manifest names exists, with its length and digest",

@@ -1,9 +1,9 @@
 //! A run as its user lives it: make a cluster, fill the sources, work while everything fails, bring everything to its end when the faults
 //! have ended, and then prove that nothing was lost.
 
-use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
+use holdfast_client::{ClientOptions, ControlApi, Credentials, GrpcClient, v1};
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Secret};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -31,12 +31,32 @@ const ATTEMPTS: u32 = 40;
 /// The operators that there may be.
 const OPERATORS: [&str; 3] = ["ann", "bob", "cid"];
 
+/// A client of all coordinators. Credentials take precedence over the host's cluster key.
+fn client(
+    config: &Config,
+    env: &Env,
+    credentials: Option<Credentials>,
+) -> Result<GrpcClient, Fault> {
+    let options = ClientOptions {
+        credentials,
+        call_timeout: Duration::from_secs(8),
+        long_call_timeout: Duration::from_secs(30),
+        patience: Duration::from_secs(10),
+        ..ClientOptions::default()
+    };
+    let addresses = coordinator_addresses(config.coordinators + config.spares);
+    GrpcClient::new(env.clone(), &addresses, options)
+}
+
 /// Everything that the script acts with.
 #[derive(Debug, Clone)]
 pub(crate) struct Script {
     pub(crate) config: Config,
     pub(crate) env: Env,
+    /// A client with the cluster key.
     pub(crate) client: GrpcClient,
+    /// The operators' client. Once the run has started, it has a token.
+    operators_client: GrpcClient,
     pub(crate) oracle: Oracle,
     pub(crate) progress: RunProgress,
     pub(crate) sim_store: SimStore,
@@ -53,20 +73,11 @@ impl Script {
         sim_store: SimStore,
         servers: BTreeMap<String, ModelServer>,
     ) -> Result<Self, Fault> {
-        let options = ClientOptions {
-            call_timeout: Duration::from_secs(8),
-            long_call_timeout: Duration::from_secs(30),
-            patience: Duration::from_secs(10),
-            ..ClientOptions::default()
-        };
-        let client = GrpcClient::new(
-            env.clone(),
-            &coordinator_addresses(config.coordinators + config.spares),
-            options,
-        )?;
+        let client = client(&config, &env, None)?;
         Ok(Self {
             config,
             env,
+            operators_client: client.clone(),
             client,
             oracle,
             progress,
@@ -76,8 +87,9 @@ impl Script {
     }
 
     /// The whole run.
-    pub(crate) async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
         self.start().await?;
+        self.operators_client = self.admit_operators().await?;
         self.progress.enter(Stage::Chaos);
         let operators: Vec<_> = OPERATORS[..self.config.operators]
             .iter()
@@ -153,7 +165,7 @@ impl Script {
 
     fn operator(&self, name: &'static str) -> Operator {
         Operator {
-            client: self.client.clone(),
+            client: self.operators_client.clone(),
             config: self.config.clone(),
             oracle: self.oracle.clone(),
             progress: self.progress.clone(),
@@ -225,6 +237,33 @@ impl Script {
             teller.open_accounts().await.map_err(Failure::harness)?;
         }
         Ok(())
+    }
+
+    /// Makes the operators admins of each source, which holds them to the allowed stores.
+    async fn admit_operators(&self) -> Result<GrpcClient, Failure> {
+        let mut sources = vec![(SOURCE, self.config.collections()), (SPARE, Vec::new())];
+        if self.config.log_source {
+            sources.extend([(LOG_SOURCE, vec![LOG_COLLECTION]), (LOG_SPARE, Vec::new())]);
+        }
+        let role = |role: &str, source: &str| v1::RoleGrant {
+            role: role.to_owned(),
+            source: source.to_owned(),
+        };
+        // They also control jobs that others have submitted.
+        let mut request = v1::CreateTokenRequest::default();
+        request.roles.push(role("operator", ""));
+        for (source, collections) in sources {
+            request.roles.push(role("admin", source));
+            let further = (collections.iter()).flat_map(|it| self.config.further_stores(it));
+            for prefix in further.chain(collections.iter().map(ToString::to_string)) {
+                let source = source.to_owned();
+                let store = v1::AllowedStore { prefix, source };
+                surely(|| self.client.allow_store(store.clone())).await?;
+            }
+        }
+        let token = surely(|| self.client.create_token(request.clone())).await?;
+        let credentials = Credentials::Token(Secret::new(token.secret));
+        client(&self.config, &self.env, Some(credentials)).map_err(Failure::harness)
     }
 
     /// Registers the source whose history is a log, and the one that it is restored into.

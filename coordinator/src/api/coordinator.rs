@@ -2,34 +2,25 @@
 
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, JobStream};
-use holdfast_ledger::{AccessChange, Action, Job, Outcome, Setting};
+use holdfast_ledger::{AccessChange, Action, Setting};
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
-use holdfast_types::{
-    ControlVerb, ErrorCode, EventOutcome, Fault, HoldId, JobEvent, JobId, NodeId, SourceName,
-    SourceRecord,
-};
-use std::cmp::Reverse;
+use holdfast_types::{ErrorCode, Fault, HoldId, JobId, NodeId, SourceName, SourceRecord};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::job_filter::JobFilter;
-use super::job_view::{job_view, listed_view};
 use super::passing::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::{
-    ViewContext, check, cluster, collections, connections, holds, keys, protection, residency,
-    users, watch,
+    check, cluster, collections, connections, holds, keys, protection, residency, users, watch,
 };
-use crate::access::{audit, call, manage, status, switch};
+use crate::access::{audit, manage, status, switch};
 use crate::core::Core;
-use crate::replica::unexpected;
 use crate::{retention, schedule, submit};
 
 /// How long a read waits to be sure that it is current before this node answers with what it has.
 const FRESH_WAIT: Duration = Duration::from_secs(2);
-/// The longest reason that is kept with a job.
-const MAX_REASON: usize = 1024;
 
 /// One coordinator's [`ControlApi`]. Cheap to clone.
 #[derive(Clone)]
@@ -88,25 +79,6 @@ impl Coordinator {
             .await
     }
 
-    /// This node's own view of a job.
-    pub(super) fn own_view(&self, job: JobId) -> Option<v1::Job> {
-        self.with_seen(|core, seen| {
-            core.replica
-                .read(|ledger| Some(job_view(ledger, ledger.job(job)?, seen)))
-        })
-    }
-
-    fn with_seen<T>(&self, view: impl FnOnce(&Core, ViewContext<'_>) -> T) -> T {
-        let present = self.core.current_term.present();
-        let seen = ViewContext {
-            now: self.core.env.clock.now(),
-            monotonic: self.core.env.clock.monotonic(),
-            term: present.as_ref().map(|present| &*present.term),
-            cramped: self.core.replica.cramped(),
-        };
-        view(&self.core, seen)
-    }
-
     /// Waits until this node's state is current, for a while. What it says is right either way, only perhaps not the newest.
     pub(crate) async fn freshen(&self) -> Result<(), Fault> {
         match tokio::time::timeout(FRESH_WAIT, self.core.replica.linearizable()).await {
@@ -116,18 +88,6 @@ impl Coordinator {
                 "no leader confirmed in time that this coordinator's state is current",
             )
             .hint("try again in a moment, or see `holdfast status`")),
-        }
-    }
-
-    /// A job's view from this node. A job that is not here is missing only if the state is known to be current.
-    async fn find_job(&self, job: JobId) -> Result<v1::Job, Fault> {
-        let fresh = self.freshen().await;
-        match self.own_view(job) {
-            Some(view) => Ok(view),
-            None => {
-                fresh?;
-                Err(no_such_job(job))
-            }
         }
     }
 
@@ -155,27 +115,6 @@ impl Coordinator {
         v1::MembersResponse {
             coordinators: cluster::coordinators(&self.core, &status),
         }
-    }
-}
-
-fn no_such_job(job: JobId) -> Fault {
-    Fault::new(ErrorCode::NotFound, format!("there is no job {job}"))
-        .hint("list the jobs with `holdfast job list --all`")
-}
-
-fn read_verb(text: &str) -> Result<ControlVerb, Fault> {
-    match text {
-        "pause" => Ok(ControlVerb::Pause),
-        "resume" => Ok(ControlVerb::Resume),
-        "cancel" => Ok(ControlVerb::Cancel),
-        other => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "\"{}\" is nothing a job can be asked for",
-                other.escape_debug()
-            ),
-        )
-        .hint("ask for pause, resume or cancel")),
     }
 }
 
@@ -240,31 +179,7 @@ impl ControlApi for Coordinator {
         if let Some(answer) = answer {
             return answer;
         }
-        // Without a leader the list may be old, and is still what one wants to see then. But who has never been told anything has no list: a
-        // client that took "no jobs" for an answer would not ask another coordinator.
-        if let Err(fault) = self.freshen().await
-            && self.core.replica.read(|ledger| ledger.applied().index) == 0
-        {
-            return Err(fault);
-        }
-        let is_visible = call::visible_jobs();
-        Ok(self.with_seen(|core, seen| {
-            core.replica.read(|ledger| {
-                let mut listed: Vec<&Job> = ledger
-                    .jobs()
-                    .filter(|job| filter.shows(job.state(), job.finished_at(), seen.now))
-                    .filter(|job| filter.is_asked_for(job) && is_visible(job))
-                    .collect();
-                listed.sort_by_key(|job| (job.state().is_terminal(), Reverse(job.id())));
-                v1::ListJobsResponse {
-                    jobs: listed
-                        .into_iter()
-                        .take(filter.limit)
-                        .map(|job| listed_view(ledger, job, seen))
-                        .collect(),
-                }
-            })
-        }))
+        self.list_own_jobs(&filter).await
     }
 
     async fn watch_job(&self, job: u64) -> Result<JobStream, Fault> {
@@ -276,38 +191,7 @@ impl ControlApi for Coordinator {
         &self,
         request: v1::ControlJobRequest,
     ) -> Result<v1::ControlJobResponse, Fault> {
-        let verb = read_verb(&request.verb)?;
-        if request.reason.len() > MAX_REASON {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("a reason has at most {MAX_REASON} bytes"),
-            ));
-        }
-        let job = JobId(request.job);
-        let action = Action::ControlJob {
-            job,
-            verb,
-            reason: (!request.reason.is_empty()).then_some(request.reason),
-        };
-        // What the state was just before: the outcome only says what it is now.
-        self.freshen().await?;
-        let already = self.core.replica.read(|ledger| {
-            ledger.job(job).is_some_and(|job| {
-                let next = job
-                    .state()
-                    .next(JobEvent::Control(verb), job.failure_reason().is_some());
-                next == Ok(EventOutcome::NoOp)
-            })
-        });
-        let no_op = match self.core.replica.propose(action).await? {
-            Outcome::State(_) | Outcome::Done => already,
-            Outcome::NoOp => true,
-            Outcome::Refused(fault) => return Err(fault),
-            other => return Err(unexpected(&other)),
-        };
-        // The change is made: that its view cannot be had does not make it undone.
-        let view = self.find_job(job).await.ok();
-        Ok(v1::ControlJobResponse { job: view, no_op })
+        self.change_job_state(request).await
     }
 
     async fn register_source(

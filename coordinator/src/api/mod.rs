@@ -14,6 +14,7 @@ mod holds;
 mod job_filter;
 mod job_view;
 mod job_waits;
+mod jobs;
 mod keys;
 mod misspelt;
 mod passing;

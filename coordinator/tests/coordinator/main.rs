@@ -1,5 +1,6 @@
 //! Coordinators in one process, with workers that only speak the protocol.
 
+mod access;
 mod chains;
 mod clocks;
 mod compaction;

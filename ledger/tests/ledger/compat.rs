@@ -502,6 +502,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("places", placing_commands(), 1),
         ("held", held_commands(), 1),
         ("outages", waiting_commands(), 2),
+        ("access", crate::access::commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);
@@ -558,13 +559,15 @@ fn the_fixture_holds_every_action() {
             Action::FormerHoldReleased { .. } => 34,
             Action::JobWaits { .. } => 35,
             Action::RaiseLevel { .. } => 36,
+            Action::Access(_) => 37,
         }
     }
-    let mut seen = [false; 37];
+    let mut seen = [false; 38];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
         .chain(moving_commands())
+        .chain(crate::access::commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
         seen[number(&command.action)] = true;
@@ -574,5 +577,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 37]);
+    assert_eq!(seen, [true; 38]);
 }

@@ -16,7 +16,7 @@ use crate::compat::{raised, snapshot, tagged};
 use crate::findings::with_findings;
 use crate::leader::{perform, work};
 use crate::world::{World, key};
-use crate::{keep, specs, users};
+use crate::{access, keep, specs, users};
 
 /// One decision: what to do, and two numbers that choose how.
 pub(crate) type Choice = (u8, u16, u16);
@@ -137,6 +137,7 @@ impl Fuzz {
             },
             17 if b.is_multiple_of(2) => self.source(a, b),
             17 => users::drawn(a, b),
+            16 => access::drawn(a, b / 2, self.world.now),
             25 => self.schedule(a, b),
             26 if !crowded && b.is_multiple_of(4) => self.expire(a, b)?,
             27 if b.is_multiple_of(2) => Action::JobWaits {
@@ -507,12 +508,14 @@ pub(crate) fn play(choices: Vec<Choice>, mut look: impl FnMut(&Ledger)) -> World
         if batch.len() > 1 {
             fuzz.world.apply(Action::Batch(std::mem::take(&mut batch)));
         }
+        fuzz.world.call = access::drawn_call(choice.1 ^ choice.2);
         fuzz.world.apply(action);
         look(fuzz.ledger());
         if choice.2.is_multiple_of(23) {
             reload(&mut fuzz.world);
         }
     }
+    fuzz.world.call = None;
     fuzz.world
 }
 

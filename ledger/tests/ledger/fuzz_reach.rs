@@ -47,6 +47,9 @@ fn marks(ledger: &Ledger) -> Vec<String> {
     if ledger.holds().any(|hold| hold.releasing.is_some()) {
         marks.push("hold being released".into());
     }
+    if ledger.grants().next().is_some() && ledger.tokens().any(|token| token.user.is_some()) {
+        marks.push("user with a role and a login".into());
+    }
     for schedule in ledger.schedules() {
         let last = schedule.last.as_ref();
         let shown = [
@@ -97,6 +100,7 @@ fn the_fuzz_reaches_what_is_rare() {
         "incrementals that wait",
         "incrementals that need wait no more",
         "failures in a row",
+        "user with a role and a login",
     ]
     .map(str::to_owned)
     .to_vec();

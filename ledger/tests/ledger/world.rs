@@ -20,6 +20,8 @@ pub(crate) struct World {
     pub(crate) log: Vec<(LogPosition, Command)>,
     /// The proposer's clock.
     pub(crate) now: Timestamp,
+    /// The call that the next commands carry.
+    pub(crate) call: Option<Box<holdfast_ledger::AuditEntry>>,
     /// What the last command made pending.
     pub(crate) effects: Vec<Effect>,
     pub(crate) next_id: u64,
@@ -96,7 +98,7 @@ impl World {
             index: self.ledger.applied().index + 1,
         };
         let command = Command {
-            call: None,
+            call: self.call.clone(),
             at: self.now,
             action,
         };

@@ -1,0 +1,198 @@
+//! Every call with every role.
+
+use super::{
+    DENIED, STRANGER, VAULT, anonymous, audit, code, log_in, program, put, restore, role, schedule,
+    store, two_sources,
+};
+use crate::scene::{full, play};
+use futures::future::LocalBoxFuture;
+use holdfast_client::{ControlApi, Proof};
+use holdfast_env::Identity;
+use holdfast_proto::{DESCRIPTORS, v1};
+use holdfast_types::ErrorCode;
+use prost::Message;
+use std::collections::BTreeSet;
+
+/// What the calls are about. All of it belongs to the source `bank` and to none of the callers.
+#[derive(Clone, Copy)]
+struct Ids {
+    job: u64,
+    hold: u64,
+    schedule: u64,
+}
+
+type Call = for<'a> fn(&'a dyn ControlApi, Ids) -> LocalBoxFuture<'a, Option<ErrorCode>>;
+
+/// Who may make a call.
+#[derive(Debug, Clone, Copy)]
+enum Who {
+    /// Whoever has authenticated.
+    Everybody,
+    /// Whoever has a role, on whichever source.
+    AnyRole,
+    /// Admins and these roles, on the cluster or on the source that the call is about.
+    Scoped(&'static [&'static str]),
+    /// Admins of the cluster.
+    Admin,
+}
+use Who::{Admin, AnyRole, Everybody, Scoped};
+
+const VIEWER: Who = Scoped(&["viewer", "operator", "restorer"]);
+const OPERATOR: Who = Scoped(&["operator"]);
+const RESTORER: Who = Scoped(&["restorer"]);
+const EITHER: Who = Scoped(&["operator", "restorer"]);
+const SOURCE_ADMIN: Who = Scoped(&[]);
+
+/// A request with some fields set.
+macro_rules! with {
+    ($message:ident { $($field:ident: $value:expr),* }) => {
+        v1::$message { $($field: $value.into(),)* ..Default::default() }
+    };
+}
+
+macro_rules! calls {
+    (|$api:ident, $ids:ident| $($name:ident: $who:expr, $call:expr;)*) => {
+        vec![$((stringify!($name), $who, (|$api, $ids| Box::pin(async move {
+            let _ = $ids;
+            code($call.await)
+        })) as Call)),*]
+    };
+}
+
+/// An admitted call may fail: most arguments are chosen so that nothing changes.
+fn calls() -> Vec<(&'static str, Who, Call)> {
+    fn empty<T: Default>() -> T {
+        T::default()
+    }
+    calls! { |api, ids|
+        SubmitBackup: OPERATOR, api.submit_backup(v1::SubmitBackupRequest { layer: None, ..full() });
+        SubmitRestore: RESTORER, api.submit_restore(restore("bank"));
+        CheckRestore: RESTORER, api.check_restore(restore("bank"));
+        SubmitVerify: EITHER, api.submit_verify(with!(SubmitVerifyRequest { from: VAULT }));
+        ExpireBackups: SOURCE_ADMIN,
+            api.expire_backups(with!(ExpireBackupsRequest { collection: VAULT }));
+        GetJob: VIEWER, api.get_job(ids.job);
+        ListJobs: AnyRole, api.list_jobs(empty());
+        WatchJob: VIEWER, api.watch_job(ids.job);
+        ControlJob: OPERATOR, api.control_job(with!(ControlJobRequest { job: ids.job }));
+        RegisterSource: Admin, api.register_source(with!(RegisterSourceRequest { name: "bank" }));
+        UpdateSource: Admin, api.update_source(with!(RegisterSourceRequest { name: "bank" }));
+        DropSource: Admin, api.drop_source("bank");
+        ListSources: AnyRole, api.list_sources();
+        CheckSource: EITHER, api.check_source(with!(CheckSourceRequest { name: "bank" }));
+        PutConnection: Admin, api.put_connection(empty());
+        DropConnection: Admin, api.drop_connection("none");
+        ListConnections: AnyRole, api.list_connections("");
+        CheckConnection: Admin, api.check_connection(with!(CheckConnectionRequest { uri: VAULT }));
+        CheckResidency: EITHER,
+            api.check_residency(with!(CheckResidencyRequest { collections: [VAULT.to_owned()] }));
+        PutUser: Admin, api.put_user(put("other", "pw", true));
+        DropUser: Admin, api.drop_user("other");
+        ListUsers: AnyRole, api.list_users();
+        GrantRole: Admin, api.grant_role(role("other", "admin"));
+        RevokeRole: Admin, api.revoke_role(role("other", "admin"));
+        ListGrants: Everybody, api.list_grants(empty());
+        CreateToken: Admin, api.create_token(empty());
+        ListTokens: Everybody, api.list_tokens();
+        RevokeToken: Admin, api.revoke_token("other");
+        Login: Everybody, api.login(empty());
+        WhoAmI: Everybody, api.who_am_i();
+        AllowStore: Admin, api.allow_store(store(VAULT, "bank"));
+        DisallowStore: Admin, api.disallow_store(store("memory://none", "bank"));
+        ListAllowedStores: AnyRole, api.list_allowed_stores();
+        ListAudit: Admin, api.list_audit(empty());
+        SecurityStatus: Admin, api.security_status();
+        DropHold: SOURCE_ADMIN, api.drop_hold(with!(DropHoldRequest { hold: ids.hold }));
+        CreateSchedule: OPERATOR,
+            api.create_schedule(v1::CreateScheduleRequest { dry_run: true, ..schedule() });
+        AlterSchedule: SOURCE_ADMIN,
+            api.alter_schedule(with!(AlterScheduleRequest { schedule: ids.schedule }));
+        ControlSchedule: OPERATOR, api.control_schedule(
+            v1::ControlScheduleRequest { schedule: ids.schedule, verb: "pause".to_owned() });
+        ListSchedules: AnyRole, api.list_schedules();
+        ListBackups: EITHER, api.list_backups(with!(ListBackupsRequest { collection: VAULT }));
+        ShowBackup: EITHER, api.show_backup(with!(ShowBackupRequest { collection: VAULT }));
+        ShowDefinitions: RESTORER,
+            api.show_definitions(with!(ShowBackupRequest { collection: VAULT }));
+        ShowKeys: EITHER, api.show_keys(with!(ShowKeysRequest { collection: VAULT }));
+        ChangeKeys: SOURCE_ADMIN, api.change_keys(with!(ChangeKeysRequest { collection: VAULT }));
+        ClusterStatus: AnyRole, api.cluster_status();
+        InitCluster: Admin, api.init_cluster(empty());
+        AddMember: Admin, api.add_member(with!(AddMemberRequest { node: 1u64 }));
+        RemoveMember: Admin, api.remove_member(with!(RemoveMemberRequest { node: 9u64 }));
+        RemoveWorker: Admin, api.remove_worker("none");
+        SetSetting: Admin, api.set_setting("max_jobs", 9);
+    }
+}
+
+#[test]
+fn the_table_and_the_manual_have_every_call_of_the_service() {
+    let files = prost_types::FileDescriptorSet::decode(DESCRIPTORS).expect("descriptors");
+    let services = files.file.iter().flat_map(|file| &file.service);
+    let methods = services.filter(|it| it.name() == "Control");
+    let methods = BTreeSet::from_iter(methods.flat_map(|it| &it.method).map(|it| it.name()));
+    assert_eq!(methods, calls().iter().map(|call| call.0).collect());
+    let manual = include_str!("../../../../docs/SECURITY.md");
+    for method in methods {
+        assert!(manual.contains(&format!("`{method}`")), "{method}");
+    }
+}
+
+#[test]
+fn every_call_admits_exactly_its_roles() {
+    play(async {
+        let scene = two_sources().await;
+        let root = &scene.api;
+        let job = scene.submit(full()).await;
+        let made = root.create_schedule(schedule()).await.expect("a schedule");
+        let ids = Ids {
+            job,
+            hold: scene.job(job).await.hold,
+            schedule: made.schedules[0].id,
+        };
+        let mut callers = Vec::new();
+        for role in ["viewer", "operator", "restorer", "admin"] {
+            for scope in ["", "bank", "shop"] {
+                let (name, grant) = (format!("{role}-{scope}"), format!("{role}@{scope}"));
+                callers.push((role, scope, program(root, &name, &[&grant]).await));
+            }
+        }
+        root.put_user(put("ann", "pw", false)).await.expect("made");
+        let ann = log_in(root, Proof::Connection(Identity::User("ann".to_owned()))).await;
+        callers.push(("", "", ann.expect("a user without roles")));
+        let stranger = anonymous(root).await.expect("still open");
+        scene.set("require_authentication", 1).await;
+
+        for (name, who, call) in calls() {
+            let mut denials = 0;
+            for (role, scope, api) in &callers {
+                let admits = match who {
+                    Everybody => true,
+                    AnyRole => !role.is_empty(),
+                    Scoped(roles) => *scope != "shop" && (*role == "admin" || roles.contains(role)),
+                    Admin => (*role, *scope) == ("admin", ""),
+                };
+                let refusal = call(&**api, ids).await;
+                let refusal = refusal.filter(|code| [DENIED, STRANGER].contains(&Some(*code)));
+                assert_eq!(
+                    refusal,
+                    DENIED.filter(|_| !admits),
+                    "{name} by {role}@{scope}"
+                );
+                denials += u64::from(!admits);
+            }
+            assert_eq!(call(&*stranger, ids).await, STRANGER, "{name}");
+            let entries = audit(root, name).await;
+            let count = |result: &str| -> u64 {
+                let entries = entries.iter().filter(|entry| entry.result == result);
+                entries.map(|entry| entry.count).sum()
+            };
+            assert_eq!(
+                (count("denied"), count("unauthenticated")),
+                (denials, 1),
+                "{name}"
+            );
+        }
+        scene.handle.shutdown().await;
+    });
+}
