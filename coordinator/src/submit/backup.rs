@@ -13,8 +13,7 @@ use holdfast_types::{
 
 use super::target::read_target;
 use super::{
-    catch_up, earlier_job, execution_locality, job_options, own_key, part_size, propose,
-    request_key,
+    catch_up, earlier_job, execution_locality, job_options, part_size, propose, request_key,
 };
 use crate::core::Core;
 use crate::encryption::{OpenChain, new_chain, open_chain, read_ring};
