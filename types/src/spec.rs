@@ -1,6 +1,6 @@
 //! What a job is to do, resolved: everything a leader or a worker needs to know, fixed when the job is accepted.
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer, ser};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -332,9 +332,7 @@ impl Serialize for JobSpec {
             Self::CheckFiles(spec) => {
                 serializer.serialize_newtype_variant(name, 4, "CheckFiles", spec)
             }
-            Self::Backup(_) | Self::Restore(_) if !serializer.is_human_readable() => Err(
-                serde::ser::Error::custom("job options need a tagged encoding"),
-            ),
+            _ if !serializer.is_human_readable() => Err(ser::Error::custom("options need tags")),
             Self::Backup(spec) => {
                 let with = (spec, &spec.job_options);
                 serializer.serialize_newtype_variant(name, 5, "BackupWith", &with)
@@ -578,7 +576,7 @@ pub fn incremental_subdir(start: Timestamp, end: Timestamp) -> String {
 
 /// A map as a list of pairs: text formats have maps with texts as keys only.
 mod pairs {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
     use std::collections::BTreeMap;
 
     pub(super) fn serialize<K: Serialize, V: Serialize, S: Serializer>(
