@@ -1,6 +1,7 @@
 //! The command line.
 
 mod backups;
+mod cluster_key;
 mod collection;
 mod config;
 mod connection;
@@ -19,6 +20,7 @@ mod words;
 pub(crate) use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs,
 };
+pub(crate) use cluster_key::{ClusterKeyArgs, ClusterKeyCommand};
 pub(crate) use collection::CollectionArg;
 pub(crate) use config::ConfigCommand;
 pub(crate) use connection::{ConnectionArgs, ConnectionCommand};
@@ -141,6 +143,8 @@ pub(crate) enum Command {
     /// List workers, and take missing ones off the list
     #[command(subcommand, alias = "workers")]
     Worker(WorkerCommand),
+    /// Change the cluster key while the cluster runs
+    ClusterKey(ClusterKeyArgs),
     /// Cluster settings
     #[command(subcommand, alias = "settings")]
     Setting(SettingCommand),

@@ -5,6 +5,7 @@ mod backup;
 mod backups;
 mod bench;
 mod cluster;
+mod cluster_key;
 mod config;
 mod connection;
 mod health;
@@ -61,6 +62,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         }
         Command::Member(command) => cluster::member(context, command).await,
         Command::Worker(command) => cluster::worker(context, command).await,
+        Command::ClusterKey(arguments) => cluster_key::run(context, arguments).await,
         Command::Setting(command) => cluster::setting(context, command).await,
         Command::Mvcc(command) => mvcc::run(context, command).await,
         Command::Demo(arguments) => crate::demo::run(context, arguments).await,

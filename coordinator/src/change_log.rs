@@ -112,6 +112,7 @@ fn describe(action: &Action) -> Option<String> {
         | Action::ExpiryBegun { .. }
         | Action::FormerHoldReleased { .. }
         | Action::JobWaits { .. }
+        | Action::Reseal { .. }
         | Action::RaiseLevel { .. } => return None,
     };
     Some(text)

@@ -55,6 +55,7 @@ pub(crate) struct LeaderTerm {
     pub(crate) hold_statuses: HoldStatuses,
     /// Workers that others should stand in for.
     pub(crate) worker_backoffs: WorkerBackoffs,
+    cluster_keys: Mutex<Option<v1::ClusterKeys>>,
     holds: Mutex<BTreeMap<HoldRequestKey, oneshot::Sender<HoldOutcome>>>,
     committing: Mutex<BTreeSet<JobId>>,
 }
@@ -72,9 +73,19 @@ impl LeaderTerm {
             store_checks: Questions::default(),
             hold_statuses: HoldStatuses::default(),
             worker_backoffs: WorkerBackoffs::default(),
+            cluster_keys: Mutex::default(),
             holds: Mutex::default(),
             committing: Mutex::default(),
         }
+    }
+
+    /// The last report of the key watch.
+    pub(crate) fn cluster_keys(&self) -> Option<v1::ClusterKeys> {
+        lock(&self.cluster_keys).clone()
+    }
+
+    pub(crate) fn set_cluster_keys(&self, report: v1::ClusterKeys) {
+        *lock(&self.cluster_keys) = Some(report);
     }
 
     /// The best connected worker for a member.

@@ -26,7 +26,7 @@ pub(crate) struct PreparedPart {
 /// Makes a part of objects in their order.
 ///
 /// # Errors
-/// `Corrupted` if a bound does not open with the cluster key.
+/// A bound does not open with the cluster key.
 pub(crate) fn write_part(
     key: &ClusterKey,
     sealed: &[holdfast_ledger::ManifestEntry],

@@ -45,6 +45,8 @@ struct WorkerSession {
     incarnation: Incarnation,
     outbox: Outbox,
     closed: CancellationToken,
+    /// From its last heartbeat: its key file, and its tasks that seal with a former key.
+    keys: (Option<v1::KeyFile>, Vec<v1::TaskKey>),
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +85,7 @@ impl Sessions {
             incarnation,
             outbox,
             closed: closed.clone(),
+            keys: (None, Vec::new()),
         };
         if let Some(older) = workers.open.insert(worker.clone(), session) {
             older.closed.cancel();
@@ -207,6 +210,24 @@ impl Sessions {
     pub(crate) fn forget(&self, worker: &WorkerId, incarnation: Incarnation) {
         let mut workers = self.lock();
         workers.heard.remove(&(worker.clone(), incarnation));
+    }
+
+    /// Notes the cluster keys that a worker has and uses.
+    pub(crate) fn note_keys(
+        &self,
+        worker: &WorkerId,
+        file: Option<v1::KeyFile>,
+        tasks: Vec<v1::TaskKey>,
+    ) {
+        if let Some(session) = self.lock().open.get_mut(worker) {
+            session.keys = (file, tasks);
+        }
+    }
+
+    /// Returns what [`Sessions::note_keys`] noted, if the worker is still connected.
+    pub(crate) fn keys_of(&self, worker: &WorkerId) -> (Option<v1::KeyFile>, Vec<v1::TaskKey>) {
+        let keys = self.lock().open.get(worker).map(|open| open.keys.clone());
+        keys.unwrap_or_default()
     }
 
     /// Notes what a worker's tasks are doing.

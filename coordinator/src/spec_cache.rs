@@ -4,7 +4,7 @@ use bytes::Bytes;
 use holdfast_ledger::{Job, Ledger};
 use holdfast_node::ClusterKey;
 use holdfast_proto::to_json;
-use holdfast_types::{Fault, JobId, MemberRecord, Timestamp};
+use holdfast_types::{Fault, JobId, MemberRecord, SealedBytes, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
@@ -16,8 +16,12 @@ const MAX_SPECS: usize = 256;
 /// An encoded specification, and its inputs.
 type CachedSpec = (Bytes, SpecInputs);
 
-/// When the connections in a specification were changed last, and the members of its source.
-type SpecInputs = (Vec<Timestamp>, Vec<MemberRecord>);
+/// When the connections in a specification were changed last, the members of its source, and its
+/// seals.
+type SpecInputs = (Vec<Timestamp>, Vec<MemberRecord>, Seals);
+
+/// The current cluster key, the sealed URIs and the sealed data key. A new key changes them.
+type Seals = (String, Option<SealedBytes>, Option<SealedBytes>);
 
 /// The cache.
 #[derive(Debug, Default)]
@@ -36,10 +40,13 @@ impl SpecCache {
             .collect();
         let source = job.spec().source().and_then(|name| ledger.source(name));
         let members = source.map_or(&[][..], |source| &source.members);
+        let data_key = job.spec().encryption().map(|it| it.sealed.clone());
+        let seals = (key.id(), job.spec().access().sealed.clone(), data_key);
         let mut specs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((spec, (connections, reached))) = specs.get(&job.id())
+        if let Some((spec, (connections, reached, sealed))) = specs.get(&job.id())
             && *connections == changed
             && reached == members
+            && *sealed == seals
         {
             return Ok(spec.clone());
         }
@@ -47,7 +54,7 @@ impl SpecCache {
             specs.clear();
         }
         let spec = to_json(&for_worker(ledger, key, job.spec())?);
-        specs.insert(job.id(), (spec.clone(), (changed, members.to_vec())));
+        specs.insert(job.id(), (spec.clone(), (changed, members.to_vec(), seals)));
         Ok(spec)
     }
 }

@@ -317,6 +317,11 @@ pub enum Action {
         /// See [`COMMAND_LEVEL`].
         level: u32,
     },
+    /// Replaces secrets, wherever they still are, by the same content under a new cluster key.
+    Reseal {
+        /// The old and the new bytes of each.
+        pairs: Vec<(SealedBytes, SealedBytes)>,
+    },
 }
 
 impl Action {
@@ -330,6 +335,7 @@ impl Action {
             Self::Reports { .. }
             | Self::FormerHoldReleased { .. }
             | Self::JobWaits { .. }
+            | Self::Reseal { .. }
             | Self::RaiseLevel { .. } => 0,
             _ => u32::from(!version_1::expresses(self)),
         }

@@ -78,6 +78,12 @@ impl FileList {
         self.sealed.as_ref().map(|entries| (number, entries))
     }
 
+    /// The objects that are in no durable part yet.
+    pub(crate) fn unwritten(&self) -> impl Iterator<Item = &ManifestEntry> {
+        let sealed = self.sealed.iter().flat_map(|part| part.iter());
+        sealed.chain(self.unsealed.values().flatten())
+    }
+
     /// The sealed part is durable.
     pub(crate) fn written(&mut self, part: PartRef) {
         self.sealed = None;

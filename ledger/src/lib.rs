@@ -40,6 +40,7 @@ mod pending;
 mod progress;
 mod queries;
 mod schedule;
+mod secrets;
 mod settings;
 mod snapshot;
 mod tasks;

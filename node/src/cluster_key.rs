@@ -3,37 +3,47 @@
 //! Sealing is deterministic (AES-256-GCM-SIV, RFC 8452, with a fixed nonce): the ledger compares span bounds for equality, and the
 //! one thing a deterministic seal gives away, that two bounds are equal, is what it needs to know. The purpose is bound
 //! as associated data, so that a sealed bound is never accepted as a credential.
+//!
+//! While the key is being changed, the file holds several. The current one seals, and all open.
 
-use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, Nonce, UnboundKey};
-use holdfast_env::{Disk, Entropy, without_mark};
-use holdfast_types::{ErrorCode, Fault, KeyId, ScramVerifier, SealedBytes, UserName};
-use std::sync::Arc;
+use holdfast_env::{Disk, Entropy};
+use holdfast_types::{ErrorCode, Fault, KeyId, ScramVerifier, SealPurpose, SealedBytes, UserName};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::{fmt, io};
 use zeroize::Zeroizing;
 
-const KEY_LENGTH: usize = 32;
+use crate::key_file::{KEY_LENGTH, Key, KeyFile};
+
 const BOUND_PURPOSE: &[u8] = b"holdfast span bound v1";
-const CHECK_PURPOSE: &[u8] = b"holdfast cluster key check v1";
 const SECRET_PURPOSE: &[u8] = b"holdfast credential v1 for ";
 const SCHEDULE_PURPOSE: &[u8] = b"holdfast keys of a schedule v1";
 const DATA_KEY_PURPOSE: &[u8] = b"holdfast data key v1 of chain key ";
 const VERIFIER_PURPOSE: &[u8] = b"holdfast password verifier v1 of user ";
 const NOBODY_PURPOSE: &[u8] = b"holdfast salt of a user who is not there v1 ";
-const TAG_PURPOSE: &[u8] = b"holdfast cluster tag v1";
 const AUTHORITY_PURPOSES: [&[u8]; 2] = [
     b"holdfast certificate authority v1, first half",
     b"holdfast certificate authority v1, second half",
 ];
 
-/// Bytes of [`ClusterKey::tag`]: by 48 bits two clusters that share a server differ.
-const TAG_LENGTH: usize = 6;
-
-/// The cluster key. Cheap to clone; never printed.
+/// The cluster key. Never printed. Clones are cheap, and all follow [`ClusterKey::reload`].
 #[derive(Clone)]
 pub struct ClusterKey {
-    key: Arc<LessSafeKey>,
+    keys: Arc<RwLock<Keys>>,
     /// The path of its file; empty if it did not come from one.
     origin: Arc<str>,
+}
+
+struct Keys {
+    file: KeyFile,
+    /// Keys that have left the file while this process ran. They still open, so that running
+    /// tasks end well and a key that was removed too early costs nothing.
+    removed: Vec<Key>,
+}
+
+impl Keys {
+    fn all(&self) -> impl Iterator<Item = &Key> {
+        self.file.all().chain(&self.removed)
+    }
 }
 
 impl fmt::Debug for ClusterKey {
@@ -43,49 +53,26 @@ impl fmt::Debug for ClusterKey {
 }
 
 impl ClusterKey {
-    /// Takes 32 bytes as a key.
-    #[must_use]
-    pub fn from_bytes(bytes: &[u8; KEY_LENGTH]) -> Self {
-        let key =
-            UnboundKey::new(&AES_256_GCM_SIV, bytes).expect("AES-256 takes every key of 32 bytes");
+    fn new(file: KeyFile, origin: &str) -> Self {
+        let removed = Vec::new();
         Self {
-            key: Arc::new(LessSafeKey::new(key)),
-            origin: Arc::from(""),
+            keys: Arc::new(RwLock::new(Keys { file, removed })),
+            origin: Arc::from(origin),
         }
     }
 
-    /// Reads a key file: 64 hexadecimal digits.
+    /// Takes 32 bytes as a key.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8; KEY_LENGTH]) -> Self {
+        Self::new(KeyFile::of_first(Key::new(bytes)), "")
+    }
+
+    /// Reads a key file.
     ///
     /// # Errors
     /// The file is missing or is not a key file.
     pub fn read(disk: &dyn Disk, path: &str) -> Result<Self, Fault> {
-        let text = disk.read(path).map(Zeroizing::new).map_err(|error| {
-            let hint = match error.kind() {
-                io::ErrorKind::PermissionDenied => "only its owner can read it: give it to the user that runs this process, with `chown`",
-                _ => "copy the key file of another node, or make one for a new cluster with `holdfast init --key-file`",
-            };
-            Fault::new(ErrorCode::NotFound, format!("cannot read the cluster key file {path}: {error}")).hint(hint)
-        })?;
-        let malformed = || {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("{path} is not a cluster key file: it must hold 64 hexadecimal digits"),
-            )
-        };
-        let text = std::str::from_utf8(without_mark(&text)).map_err(|_| malformed())?;
-        let text = text.trim();
-        if text.len() != KEY_LENGTH * 2 || !text.is_ascii() {
-            return Err(malformed());
-        }
-        let mut bytes = Zeroizing::new([0u8; KEY_LENGTH]);
-        for (byte, digits) in bytes.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-            let digits = std::str::from_utf8(digits).map_err(|_| malformed())?;
-            *byte = u8::from_str_radix(digits, 16).map_err(|_| malformed())?;
-        }
-        Ok(Self {
-            origin: Arc::from(path),
-            ..Self::from_bytes(&bytes)
-        })
+        Ok(Self::new(KeyFile::read(disk, path)?, path))
     }
 
     /// Reads a key file, making it with a random key if it does not exist.
@@ -104,14 +91,34 @@ impl ClusterKey {
             )
         };
         if !disk.exists(path).map_err(failed)? {
-            let mut key = Zeroizing::new([0u8; KEY_LENGTH]);
-            entropy.fill(key.as_mut());
-            let text: Zeroizing<String> =
-                Zeroizing::new(key.iter().map(|byte| format!("{byte:02x}")).collect());
-            disk.write_atomically(path, text.as_bytes())
+            disk.write_atomically(path, Key::random(entropy).digits().as_bytes())
                 .map_err(failed)?;
         }
         Self::read(disk, path)
+    }
+
+    /// Reads the key file again. Returns whether it has changed.
+    ///
+    /// # Errors
+    /// The file is unusable or belongs to another cluster. The keys stay as they were.
+    pub(crate) fn reload(&self, disk: &dyn Disk) -> Result<bool, Fault> {
+        let file = KeyFile::read(disk, &self.origin)?;
+        let mut keys = self.keys.write().unwrap_or_else(PoisonError::into_inner);
+        if file.check_value() != keys.file.check_value() || file.tag() != keys.file.tag() {
+            let message = format!("{} now holds the key of another cluster", self.origin);
+            return Err(Fault::new(ErrorCode::WrongCluster, message).hint(
+                "copy the file of another machine back; `holdfast cluster-key` changes the key",
+            ));
+        }
+        let has_changed = file != keys.file;
+        let is_removed = |key: &&Key| file.all().all(|kept| kept != *key);
+        let removed = keys.all().filter(is_removed).cloned().collect();
+        *keys = Keys { file, removed };
+        Ok(has_changed)
+    }
+
+    fn keys(&self) -> RwLockReadGuard<'_, Keys> {
+        self.keys.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The path of the file that it was read from, for messages; empty if it was not read from one.
@@ -120,239 +127,252 @@ impl ClusterKey {
         &self.origin
     }
 
-    fn nonce() -> Nonce {
-        Nonce::assume_unique_for_key([0; 12])
+    /// The content of the key file, as last read.
+    #[must_use]
+    pub fn file(&self) -> KeyFile {
+        self.keys().file.clone()
+    }
+
+    /// The id of the current key.
+    #[must_use]
+    pub fn id(&self) -> String {
+        self.keys().file.current().id()
+    }
+
+    /// The current key alone. It does not follow the file.
+    #[must_use]
+    pub fn pinned(&self) -> Self {
+        self.only(self.keys().file.current())
+    }
+
+    /// Each key whose holders are admitted, the current one first. They do not follow the file.
+    #[must_use]
+    pub fn trusted(&self) -> Vec<Self> {
+        let keys = self.keys();
+        keys.file.trusted().map(|key| self.only(key)).collect()
+    }
+
+    fn only(&self, key: &Key) -> Self {
+        Self::new(KeyFile::of_first(key.clone()), &self.origin)
+    }
+
+    /// Identifies the cluster that a key file belongs to, and reveals nothing about its keys. It
+    /// survives a change of the key.
+    #[must_use]
+    pub fn check_value(&self) -> Vec<u8> {
+        self.keys().file.check_value().to_vec()
+    }
+
+    /// Twelve hexadecimal digits that name the cluster's own objects on other servers. They are the
+    /// same for every process of the cluster, and survive a change of the key.
+    #[must_use]
+    pub fn tag(&self) -> String {
+        self.keys().file.tag()
+    }
+
+    /// Derives the private key of the cluster's certificate authority.
+    pub(crate) fn authority_seed(&self) -> Zeroizing<[u8; 32]> {
+        let keys = self.keys();
+        let mut seed = Zeroizing::new([0; 32]);
+        for (half, purpose) in seed.chunks_exact_mut(16).zip(AUTHORITY_PURPOSES) {
+            half.copy_from_slice(&Zeroizing::new(keys.file.current().mark(purpose)));
+        }
+        seed
+    }
+
+    fn seal(&self, purpose: &SealPurpose, clear: &[u8]) -> SealedBytes {
+        let keys = self.keys();
+        SealedBytes::from_sealed(keys.file.current().seal(&label(purpose), clear))
+    }
+
+    /// Returns the key that opens the bytes, and their content.
+    fn try_keys(
+        &self,
+        purpose: &SealPurpose,
+        sealed: &SealedBytes,
+    ) -> Option<(Key, Zeroizing<Vec<u8>>)> {
+        let (keys, label) = (self.keys(), label(purpose));
+        let open = |key: &Key| (key.open(&label, sealed.as_bytes())).map(|it| (key.clone(), it));
+        keys.all().find_map(open)
+    }
+
+    fn open(
+        &self,
+        purpose: &SealPurpose,
+        sealed: &SealedBytes,
+    ) -> Result<Zeroizing<Vec<u8>>, Fault> {
+        let opened = self.try_keys(purpose, sealed);
+        opened
+            .map(|(_, clear)| clear)
+            .ok_or_else(|| self.missing_key(purpose))
+    }
+
+    /// The error is retryable, so that jobs wait for the right key file instead of failing.
+    fn missing_key(&self, purpose: &SealPurpose) -> Fault {
+        let (what, otherwise) = match purpose {
+            SealPurpose::Bound => ("a span bound".to_owned(), "start the job again"),
+            SealPurpose::DataKey(_) => (
+                "the key of an encrypted chain".to_owned(),
+                "start the job again",
+            ),
+            SealPurpose::Credential(address) => {
+                (format!("the password for {address}"), "give it again")
+            }
+            SealPurpose::ScheduleKeys => (
+                "the keys of a schedule".to_owned(),
+                "give them again with `holdfast schedule alter`",
+            ),
+            SealPurpose::Verifier(user) => (
+                format!("the password of user {user}"),
+                "set another with `holdfast user password`",
+            ),
+        };
+        let file = match self.origin() {
+            "" => "this process".to_owned(),
+            path => format!("the key file {path}"),
+        };
+        let message = format!("{file} lacks the cluster key that sealed {what}");
+        Fault::new(ErrorCode::Unavailable, message).hint(format!(
+            "copy the newest key file to every machine, see `holdfast cluster-key status`; if \
+             that key is lost, {otherwise}"
+        ))
+    }
+
+    /// Returns the id of the key that sealed these bytes, if this process has it.
+    #[must_use]
+    pub fn sealed_by(&self, purpose: &SealPurpose, sealed: &SealedBytes) -> Option<String> {
+        self.try_keys(purpose, sealed).map(|(key, _)| key.id())
+    }
+
+    /// Seals the same content with the current key.
+    ///
+    /// # Errors
+    /// No key opens it.
+    pub fn reseal(
+        &self,
+        purpose: &SealPurpose,
+        sealed: &SealedBytes,
+    ) -> Result<SealedBytes, Fault> {
+        Ok(self.seal(purpose, &self.open(purpose, sealed)?))
     }
 
     /// Seals a key value used as a span bound. The empty key is the open end and stays empty.
     #[must_use]
     pub fn seal_bound(&self, key: &[u8]) -> SealedBytes {
-        if key.is_empty() {
-            return SealedBytes::open_end();
-        }
-        let mut bytes = key.to_vec();
-        self.key
-            .seal_in_place_append_tag(Self::nonce(), Aad::from(BOUND_PURPOSE), &mut bytes)
-            .expect("a span bound is far below the cipher's limit of 64 GiB");
-        SealedBytes::from_sealed(bytes)
-    }
-
-    /// What two processes can compare to see whether they have the same key. It tells nothing else of it.
-    #[must_use]
-    pub fn check_value(&self) -> Vec<u8> {
-        self.mark(CHECK_PURPOSE)
-    }
-
-    /// What the cluster's own things on somebody else's server are named by: twelve hexadecimal digits, the same for every process of the
-    /// cluster, and others for another cluster.
-    #[must_use]
-    pub fn tag(&self) -> String {
-        let mark = self.mark(TAG_PURPOSE);
-        let digits = mark.iter().take(TAG_LENGTH);
-        digits.map(|byte| format!("{byte:02x}")).collect()
-    }
-
-    /// Derives the private key of the cluster's certificate authority.
-    pub(crate) fn authority_seed(&self) -> Zeroizing<[u8; 32]> {
-        let mut seed = Zeroizing::new([0; 32]);
-        for (half, purpose) in seed.chunks_exact_mut(16).zip(AUTHORITY_PURPOSES) {
-            half.copy_from_slice(&Zeroizing::new(self.mark(purpose)));
-        }
-        seed
-    }
-
-    /// Sixteen bytes that only this key makes of a purpose.
-    fn mark(&self, purpose: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        self.key
-            .seal_in_place_append_tag(Self::nonce(), Aad::from(purpose), &mut bytes)
-            .expect("nothing is far below the cipher's limit of 64 GiB");
-        bytes
-    }
-
-    /// Seals a credential for the server at `address`. It opens for no other address, so that whoever may change a member's address cannot
-    /// have its password sent there.
-    #[must_use]
-    pub fn seal_secret(&self, address: &str, secret: &str) -> SealedBytes {
-        let mut bytes = secret.as_bytes().to_vec();
-        self.key
-            .seal_in_place_append_tag(Self::nonce(), secret_purpose(address), &mut bytes)
-            .expect("a credential is far below the cipher's limit of 64 GiB");
-        SealedBytes::from_sealed(bytes)
-    }
-
-    /// Opens a credential for the server at `address`.
-    ///
-    /// # Errors
-    /// It was sealed with another cluster's key, or for another address, or is damaged.
-    pub fn open_secret(
-        &self,
-        address: &str,
-        sealed: &SealedBytes,
-    ) -> Result<Zeroizing<String>, Fault> {
-        let fault = || {
-            Fault::new(
-                ErrorCode::Corrupted,
-                format!("the password for {address} does not open with this cluster key"),
-            )
-            .hint("every node has the same key file? then give the source's password again")
-        };
-        let mut bytes = Zeroizing::new(sealed.as_bytes().to_vec());
-        let opened = self
-            .key
-            .open_in_place(Self::nonce(), secret_purpose(address), &mut bytes)
-            .map_err(|_| fault())?;
-        let text = std::str::from_utf8(opened).map_err(|_| fault())?;
-        Ok(Zeroizing::new(text.to_owned()))
-    }
-
-    /// Seals the data key of an encrypted chain, so that the ledger can hold it for as long as a job needs it.
-    #[must_use]
-    pub fn seal_data_key(&self, id: KeyId, key: &[u8; KEY_LENGTH]) -> SealedBytes {
-        let mut bytes = Zeroizing::new(key.to_vec());
-        self.key
-            .seal_in_place_append_tag(Self::nonce(), data_key_purpose(id), &mut *bytes)
-            .expect("a key is far below the cipher's limit of 64 GiB");
-        SealedBytes::from_sealed(bytes.as_slice())
-    }
-
-    /// Opens a data key.
-    ///
-    /// # Errors
-    /// It was sealed with another cluster's key, or is another chain's, or is damaged.
-    pub fn open_data_key(
-        &self,
-        id: KeyId,
-        sealed: &SealedBytes,
-    ) -> Result<Zeroizing<Vec<u8>>, Fault> {
-        let mut bytes = Zeroizing::new(sealed.as_bytes().to_vec());
-        let opened = self
-            .key
-            .open_in_place(Self::nonce(), data_key_purpose(id), &mut bytes)
-            .map_err(|_| {
-                Fault::new(
-                    ErrorCode::Corrupted,
-                    "the key of an encrypted chain does not open with this cluster key",
-                )
-                .hint("every coordinator and worker of a cluster must have the same key file")
-            })?
-            .len();
-        bytes.truncate(opened);
-        Ok(bytes)
-    }
-
-    /// Seals what a user gave to encrypt a schedule's backups with, so that the ledger can hold it for as long as there is the schedule.
-    #[must_use]
-    pub fn seal_schedule_keys(&self, keys: &[u8]) -> SealedBytes {
-        let mut bytes = Zeroizing::new(keys.to_vec());
-        self.key
-            .seal_in_place_append_tag(Self::nonce(), Aad::from(SCHEDULE_PURPOSE), &mut *bytes)
-            .expect("keys are far below the cipher's limit of 64 GiB");
-        SealedBytes::from_sealed(bytes.as_slice())
-    }
-
-    /// Opens the keys of a schedule.
-    ///
-    /// # Errors
-    /// They were sealed with another cluster's key, or are damaged.
-    pub fn open_schedule_keys(&self, sealed: &SealedBytes) -> Result<Zeroizing<Vec<u8>>, Fault> {
-        let mut bytes = Zeroizing::new(sealed.as_bytes().to_vec());
-        let opened = self
-            .key
-            .open_in_place(Self::nonce(), Aad::from(SCHEDULE_PURPOSE), &mut bytes)
-            .map_err(|_| {
-                Fault::new(
-                    ErrorCode::Corrupted,
-                    "the keys of a schedule do not open with this cluster key",
-                )
-                .hint("every coordinator has the same key file? then give the schedule its keys again with `holdfast schedule alter`")
-            })?
-            .len();
-        bytes.truncate(opened);
-        Ok(bytes)
-    }
-
-    /// Seals what a user's password is checked against. It opens for no other user.
-    #[must_use]
-    pub fn seal_verifier(&self, user: &UserName, verifier: &ScramVerifier) -> SealedBytes {
-        let mut bytes = verifier.to_string().into_bytes();
-        self.key
-            .seal_in_place_append_tag(Self::nonce(), verifier_purpose(user), &mut bytes)
-            .expect("a verifier is far below the cipher's limit of 64 GiB");
-        SealedBytes::from_sealed(bytes)
-    }
-
-    /// Opens what a user's password is checked against.
-    ///
-    /// # Errors
-    /// It was sealed with another cluster's key, or for another user, or is damaged.
-    pub fn open_verifier(
-        &self,
-        user: &UserName,
-        sealed: &SealedBytes,
-    ) -> Result<ScramVerifier, Fault> {
-        let fault = || {
-            Fault::new(
-                ErrorCode::Corrupted,
-                format!("the password of user {user} does not open with this cluster key"),
-            )
-            .hint("every coordinator has the same key file? then give the user another password with `holdfast user password`")
-        };
-        let mut bytes = Zeroizing::new(sealed.as_bytes().to_vec());
-        let opened = self
-            .key
-            .open_in_place(Self::nonce(), verifier_purpose(user), &mut bytes)
-            .map_err(|_| fault())?;
-        let text = std::str::from_utf8(opened).map_err(|_| fault())?;
-        text.parse().map_err(|_| fault())
-    }
-
-    /// What a client is told of a user who is not there: the same for ever, and on every coordinator, so that it cannot be told from the verifier of one who is.
-    #[must_use]
-    pub fn verifier_of_nobody(&self, user: &str) -> ScramVerifier {
-        ScramVerifier {
-            iterations: ScramVerifier::MIN_ITERATIONS,
-            salt: self.mark(&[NOBODY_PURPOSE, user.as_bytes()].concat()),
-            stored_key: [0; 32],
-            server_key: [0; 32],
+        match key.is_empty() {
+            true => SealedBytes::open_end(),
+            false => self.seal(&SealPurpose::Bound, key),
         }
     }
 
     /// Opens a sealed bound.
     ///
     /// # Errors
-    /// The bound was sealed with another cluster's key, or is damaged.
+    /// No key opens it.
     pub fn open_bound(&self, sealed: &SealedBytes) -> Result<Vec<u8>, Fault> {
         if sealed.is_open_end() {
             return Ok(Vec::new());
         }
-        let mut bytes = sealed.as_bytes().to_vec();
-        let length = self
-            .key
-            .open_in_place(Self::nonce(), Aad::from(BOUND_PURPOSE), &mut bytes)
-            .map_err(|_| {
-                Fault::new(
-                    ErrorCode::Corrupted,
-                    "a span bound does not open with this cluster key",
-                )
-                .hint("every coordinator and worker of a cluster must have the same key file")
-            })?
-            .len();
-        bytes.truncate(length);
-        Ok(bytes)
+        Ok(self.open(&SealPurpose::Bound, sealed)?.to_vec())
+    }
+
+    /// Seals a credential for the server at `address`. It opens for no other address, so that whoever may change a member's address cannot
+    /// have its password sent there.
+    #[must_use]
+    pub fn seal_secret(&self, address: &str, secret: &str) -> SealedBytes {
+        let purpose = SealPurpose::Credential(address.to_owned());
+        self.seal(&purpose, secret.as_bytes())
+    }
+
+    /// Opens a credential for the server at `address`.
+    ///
+    /// # Errors
+    /// No key opens it for this address.
+    pub fn open_secret(
+        &self,
+        address: &str,
+        sealed: &SealedBytes,
+    ) -> Result<Zeroizing<String>, Fault> {
+        let opened = self.open(&SealPurpose::Credential(address.to_owned()), sealed)?;
+        Ok(Zeroizing::new(
+            String::from_utf8_lossy(&opened).into_owned(),
+        ))
+    }
+
+    /// Seals the data key of an encrypted chain, so that the ledger can hold it for as long as a job needs it.
+    #[must_use]
+    pub fn seal_data_key(&self, id: KeyId, key: &[u8; KEY_LENGTH]) -> SealedBytes {
+        self.seal(&SealPurpose::DataKey(id), key)
+    }
+
+    /// Opens a data key.
+    ///
+    /// # Errors
+    /// No key opens it for this chain.
+    pub fn open_data_key(
+        &self,
+        id: KeyId,
+        sealed: &SealedBytes,
+    ) -> Result<Zeroizing<Vec<u8>>, Fault> {
+        self.open(&SealPurpose::DataKey(id), sealed)
+    }
+
+    /// Seals what a user gave to encrypt a schedule's backups with, so that the ledger can hold it for as long as there is the schedule.
+    #[must_use]
+    pub fn seal_schedule_keys(&self, keys: &[u8]) -> SealedBytes {
+        self.seal(&SealPurpose::ScheduleKeys, keys)
+    }
+
+    /// Opens the keys of a schedule.
+    ///
+    /// # Errors
+    /// No key opens them.
+    pub fn open_schedule_keys(&self, sealed: &SealedBytes) -> Result<Zeroizing<Vec<u8>>, Fault> {
+        self.open(&SealPurpose::ScheduleKeys, sealed)
+    }
+
+    /// Seals what a user's password is checked against. It opens for no other user.
+    #[must_use]
+    pub fn seal_verifier(&self, user: &UserName, verifier: &ScramVerifier) -> SealedBytes {
+        let text = Zeroizing::new(verifier.to_string());
+        self.seal(&SealPurpose::Verifier(user.clone()), text.as_bytes())
+    }
+
+    /// Opens what a user's password is checked against.
+    ///
+    /// # Errors
+    /// No key opens it for this user.
+    pub fn open_verifier(
+        &self,
+        user: &UserName,
+        sealed: &SealedBytes,
+    ) -> Result<ScramVerifier, Fault> {
+        let opened = self.open(&SealPurpose::Verifier(user.clone()), sealed)?;
+        String::from_utf8_lossy(&opened).parse()
+    }
+
+    /// What a client is told of a user who is not there: the same on every coordinator for as long as the key lasts, so that it cannot be told from the verifier of one who is.
+    #[must_use]
+    pub fn verifier_of_nobody(&self, user: &str) -> ScramVerifier {
+        let purpose = [NOBODY_PURPOSE, user.as_bytes()].concat();
+        ScramVerifier {
+            iterations: ScramVerifier::MIN_ITERATIONS,
+            salt: self.keys().file.current().mark(&purpose),
+            stored_key: [0; 32],
+            server_key: [0; 32],
+        }
     }
 }
 
-fn secret_purpose(address: &str) -> Aad<Vec<u8>> {
-    Aad::from([SECRET_PURPOSE, address.as_bytes()].concat())
-}
-
-fn verifier_purpose(user: &UserName) -> Aad<Vec<u8>> {
-    Aad::from([VERIFIER_PURPOSE, user.as_str().as_bytes()].concat())
-}
-
-fn data_key_purpose(id: KeyId) -> Aad<Vec<u8>> {
-    Aad::from([DATA_KEY_PURPOSE, &id.0].concat())
+/// The associated data of a seal.
+fn label(purpose: &SealPurpose) -> Vec<u8> {
+    match purpose {
+        SealPurpose::Bound => BOUND_PURPOSE.to_vec(),
+        SealPurpose::Credential(address) => [SECRET_PURPOSE, address.as_bytes()].concat(),
+        SealPurpose::DataKey(id) => [DATA_KEY_PURPOSE, &id.0].concat(),
+        SealPurpose::ScheduleKeys => SCHEDULE_PURPOSE.to_vec(),
+        SealPurpose::Verifier(user) => [VERIFIER_PURPOSE, user.as_str().as_bytes()].concat(),
+    }
 }
 
 #[cfg(test)]
@@ -386,6 +406,47 @@ mod tests {
     }
 
     #[test]
+    fn a_process_follows_its_file_through_a_change_of_the_key() {
+        let disk = MemoryDisk::new();
+        let write = |text: &str| {
+            let written = disk.write_atomically("cluster.key", text.as_bytes());
+            written.expect("written");
+        };
+        write(&"0a".repeat(KEY_LENGTH));
+        let key = ClusterKey::read(&disk, "cluster.key").expect("a key");
+        let (first, old_seal) = (key.pinned(), key.seal_bound(b"account-17"));
+
+        // An operator skips the copies between the steps.
+        let mut file = key.file();
+        let entropy = holdfast_env::Env::system().entropy;
+        file.add(entropy.as_ref()).expect("added");
+        file.promote().expect("promoted");
+        file.drop_old().expect("dropped");
+        write(&file.text());
+        assert_eq!(key.clone().reload(&disk), Ok(true));
+        assert_eq!(key.reload(&disk), Ok(false));
+        assert_eq!(key.tag(), first.tag());
+        assert_eq!(key.check_value(), first.check_value());
+        assert_eq!(first.seal_bound(b"account-17"), old_seal);
+        assert_eq!(key.trusted().len(), 1);
+
+        let purpose = SealPurpose::Bound;
+        let new_seal = key.reseal(&purpose, &old_seal).expect("still opens");
+        assert_eq!(key.sealed_by(&purpose, &old_seal), Some(first.id()));
+        assert_eq!(key.sealed_by(&purpose, &new_seal), Some(key.id()));
+        let restarted = ClusterKey::read(&disk, "cluster.key").expect("a key");
+        assert_eq!(restarted.open_bound(&new_seal), Ok(b"account-17".to_vec()));
+        let fault = restarted.open_bound(&old_seal).expect_err("dropped");
+        assert!(fault.is_retryable() && fault.message.contains("cluster.key lacks"));
+
+        for unusable in [String::new(), "0b".repeat(KEY_LENGTH)] {
+            write(&unusable);
+            assert!(key.reload(&disk).is_err());
+            assert_eq!(key.file(), file);
+        }
+    }
+
+    #[test]
     fn a_data_key_opens_as_that_of_its_chain_only() {
         let key = ClusterKey::from_bytes(&[7; 32]);
         let (id, other) = (KeyId([1; 16]), KeyId([2; 16]));
@@ -408,7 +469,7 @@ mod tests {
         assert_eq!(opened.as_slice(), b"canary of a passphrase");
         let other = ClusterKey::from_bytes(&[8; 32]);
         let fault = other.open_schedule_keys(&sealed).expect_err("another key");
-        assert_eq!(fault.code, ErrorCode::Corrupted);
+        assert_eq!(fault.code, ErrorCode::Unavailable);
         assert!(key.open_secret("", &sealed).is_err());
         assert!(
             key.open_schedule_keys(&key.seal_secret("", "canary"))
@@ -438,7 +499,7 @@ mod tests {
             other.open_verifier(&ann, &sealed),
             key.open_verifier(&ann, &key.seal_secret("ann", "x")),
         ] {
-            assert_eq!(opened.expect_err("foreign").code, ErrorCode::Corrupted);
+            assert_eq!(opened.expect_err("foreign").code, ErrorCode::Unavailable);
         }
     }
 
@@ -475,7 +536,7 @@ mod tests {
         let fault = ClusterKey::from_bytes(&[8; 32])
             .open_bound(&sealed)
             .expect_err("wrong key");
-        assert_eq!(fault.code, ErrorCode::Corrupted);
+        assert_eq!(fault.code, ErrorCode::Unavailable);
     }
 
     #[test]
@@ -496,7 +557,7 @@ mod tests {
         let moved = key.open_secret("postgres://evil/db", &sealed);
         assert_eq!(
             moved.expect_err("another address").code,
-            ErrorCode::Corrupted
+            ErrorCode::Unavailable
         );
         let other = ClusterKey::from_bytes(&[8; 32]);
         assert!(other.open_secret("postgres://h/db", &sealed).is_err());
@@ -507,6 +568,6 @@ mod tests {
         let tag = |byte| ClusterKey::from_bytes(&[byte; 32]).tag();
         assert_eq!(tag(7), tag(7));
         assert_ne!(tag(7), tag(8));
-        assert_eq!(tag(7).len(), 2 * TAG_LENGTH);
+        assert_eq!(tag(7).len(), 12);
     }
 }

@@ -66,8 +66,8 @@ struct Shared {
 struct Current {
     settings: Arc<Settings>,
     files: CertificateFiles,
-    /// The check value of each cluster key that the settings were derived from.
-    keys: Vec<Vec<u8>>,
+    /// The id of each cluster key that the settings were derived from.
+    keys: Vec<String>,
     issued_at: Timestamp,
 }
 
@@ -87,6 +87,9 @@ impl Tls {
         let files = CertificateFiles::read(env, &options).await?;
         let has_files = options.certs_dir.is_some() || options.ca_file.is_some();
         let tls = Self::with_files(env, options, files)?;
+        if let Some(key) = (tls.0.options.key.clone()).filter(|key| !key.origin().is_empty()) {
+            tokio::spawn(reload_key(Arc::downgrade(&tls.0), key));
+        }
         if has_files {
             tokio::spawn(reload_files(Arc::downgrade(&tls.0)));
         }
@@ -138,7 +141,7 @@ impl Tls {
         let mut current = shared.lock();
         // A clock that was set back also makes the certificate invalid.
         let age = (shared.env.clock.now().as_millis()).abs_diff(current.issued_at.as_millis());
-        if age >= RENEW_AFTER || current.keys != key_checks(&shared.options) {
+        if age >= RENEW_AFTER || current.keys != key_ids(&shared.options) {
             let files = current.files.clone();
             if let Err(fault) = shared.replace(&mut current, files) {
                 tracing::warn!(%fault, "cannot renew this process's certificate");
@@ -181,7 +184,7 @@ impl Shared {
 impl Current {
     fn new(env: &Env, options: &TlsOptions, files: CertificateFiles) -> Result<Self, Fault> {
         Ok(Self {
-            keys: key_checks(options),
+            keys: key_ids(options),
             issued_at: env.clock.now(),
             settings: Arc::new(Settings::new(env, options, &files)?),
             files,
@@ -189,8 +192,37 @@ impl Current {
     }
 }
 
-fn key_checks(options: &TlsOptions) -> Vec<Vec<u8>> {
-    options.key.iter().map(ClusterKey::check_value).collect()
+fn key_ids(options: &TlsOptions) -> Vec<String> {
+    let files = options.key.iter().map(ClusterKey::file);
+    files.flat_map(|file| file.trusted_ids()).collect()
+}
+
+/// Reloads the key file until the process has no more use for it. While it is unusable, the
+/// previous keys stay in use.
+async fn reload_key(shared: Weak<Shared>, key: ClusterKey) {
+    let mut last_error = None;
+    loop {
+        tokio::time::sleep(RELOAD_EVERY).await;
+        let Some(tls) = shared.upgrade().map(Tls) else {
+            return;
+        };
+        let (env, reloading) = (&tls.0.env, key.clone());
+        let disk = Arc::clone(&env.disk);
+        let reloaded = env.blocking(move || reloading.reload(disk.as_ref())).await;
+        match &reloaded {
+            Ok(true) => {
+                // Ends the connections that a dropped key may have opened.
+                tls.settings();
+                let file = key.file();
+                tracing::info!(revision = file.revision(), keys = ?file.keys(), "key file reloaded");
+            }
+            Err(fault) if last_error.as_ref() != Some(fault) => {
+                tracing::warn!(%fault, "cannot reload the key file; the previous keys stay in use");
+            }
+            _ => {}
+        }
+        last_error = reloaded.err();
+    }
 }
 
 /// Reloads the files until the process has no more use for them. While they are unusable, for

@@ -29,10 +29,11 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Backup", &[(NULL, "revision_start"), (IF_SET, "options")]),
     ("Chain", &[(NULL, "expires kept"), (IF_SET, "backups options")]),
     ("CheckResidencyResponse", &[]),
+    ("ClusterKeys", &[]),
     ("ClusterStatusResponse", &[
         (NULL, "cluster_id leader leader_address ledger_digest"),
         (SORTED, "settings"),
-        (SKIP, "catching_up foreign_slots"),
+        (SKIP, "catching_up cluster_keys foreign_slots"),
     ]),
     ("Connection", &[]),
     ("Coordinator", &[(NULL, "matched_index version silent_since")]),
@@ -50,6 +51,8 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (SKIP, "hold_age_seconds schedule schedule_due waits"),
     ]),
     ("JobMember", &[(NULL, "locality")]),
+    ("KeyFile", &[]),
+    ("KeyNeed", &[(NULL, "key"), (IDS, "jobs")]),
     ("Layer", &[
         (NULL, "start"),
         (ID_OR_NULL, "job"),
@@ -66,6 +69,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (SKIP, "clear_password"),
     ]),
     ("MemberResidency", &[(NULL, "locality")]),
+    ("ProcessKeys", &[]),
     ("RestoredObject", &[]),
     ("RunningTask", &[(NULL, "relation doing")]),
     ("Schedule", &[

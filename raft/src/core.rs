@@ -60,6 +60,8 @@ pub(crate) struct Core {
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) in_flight: Semaphore,
     pub(crate) room: FreeSpace,
+    /// For [`crate::NodeReport::key_file`].
+    pub(crate) key_file: watch::Sender<Option<(u32, Vec<String>)>>,
     pub(crate) stop: watch::Sender<bool>,
     /// Whom this node follows before it has caught up for the first time.
     pub(crate) leader: ConfirmedLeader,

@@ -7,7 +7,7 @@ use std::fmt;
 /// everything: for clusters without a key.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct KeyCheck {
-    /// Equal for equal keys.
+    /// Equal for the key files of one cluster, also after its key was changed.
     pub value: Vec<u8>,
     /// For people: the path of the key file.
     pub origin: String,

@@ -291,6 +291,11 @@ impl<S: StateMachine> Node<S> {
         self.core.members()
     }
 
+    /// Sets the [`NodeReport::key_file`] that this node reports.
+    pub fn report_key_file(&self, revision: u32, keys: Vec<String>) {
+        self.core.key_file.send_replace(Some((revision, keys)));
+    }
+
     /// Asks another coordinator how it is. Neither of the two has more to do where the state is larger.
     ///
     /// # Errors

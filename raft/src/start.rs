@@ -93,6 +93,7 @@ async fn open(config: RaftConfig, env: Env, machine: Arc<dyn Machine>) -> Result
         peer_report,
         applied,
         room: FreeSpace::default(),
+        key_file: watch::Sender::new(None),
         stop,
         leader: ConfirmedLeader::default(),
         started,

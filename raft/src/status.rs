@@ -76,6 +76,8 @@ pub struct NodeReport {
     pub is_catching_up: bool,
     /// Which commands it reads: see [`COMMAND_LEVEL`].
     pub command_level: u32,
+    /// The revision of its cluster key file, and the ids of the keys that it trusts.
+    pub key_file: Option<(u32, Vec<String>)>,
 }
 
 impl NodeReport {
@@ -93,6 +95,7 @@ impl Core {
             storage_full: self.room.is_short(),
             is_catching_up: self.is_catching_up(),
             command_level: COMMAND_LEVEL,
+            key_file: self.key_file.borrow().clone(),
         }
     }
 

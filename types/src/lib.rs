@@ -76,7 +76,7 @@ pub use schedule::{
     ScheduleChange, ScheduleVerb, ScheduledLayer, ScheduledRun,
 };
 pub use schedule_keys::{FormerKeys, ScheduleKeys};
-pub use seal::SealedBytes;
+pub use seal::{SealPurpose, SealedBytes};
 pub use secret::Secret;
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};
 pub use source::{

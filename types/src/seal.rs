@@ -3,6 +3,23 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+use crate::{KeyId, UserName};
+
+/// What bytes were sealed as. They open only for the same purpose.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SealPurpose {
+    /// A span bound.
+    Bound,
+    /// A password or URI for this address or connection.
+    Credential(String),
+    /// The data key of this chain.
+    DataKey(KeyId),
+    /// The passphrases and KMS keys of a schedule.
+    ScheduleKeys,
+    /// The password verifier of this user.
+    Verifier(UserName),
+}
+
 /// Bytes sealed with the cluster key: a key value used as a span bound, or a credential.
 ///
 /// The ledger compares sealed bounds for equality only, so sealing is deterministic (AES-256-GCM-SIV). An empty value is

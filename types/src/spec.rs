@@ -450,15 +450,19 @@ impl JobSpec {
         }
     }
 
+    /// The same, to be changed.
+    pub fn encryption_mut(&mut self) -> Option<&mut ChainKey> {
+        match self {
+            Self::Backup(spec) => spec.encryption.as_mut(),
+            Self::Restore(spec) => spec.encryption.as_mut(),
+            Self::Verify(spec) | Self::CheckFiles(spec) => spec.encryption.as_mut(),
+            Self::Expire(_) => None,
+        }
+    }
+
     /// Forgets the key: the job is over, and only that it was encrypted is still of interest.
     pub fn forget_key(&mut self) {
-        let key = match self {
-            Self::Backup(spec) => &mut spec.encryption,
-            Self::Restore(spec) => &mut spec.encryption,
-            Self::Verify(spec) | Self::CheckFiles(spec) => &mut spec.encryption,
-            Self::Expire(_) => return,
-        };
-        if let Some(key) = key {
+        if let Some(key) = self.encryption_mut() {
             key.sealed = SealedBytes::default();
             key.info = Vec::new();
         }

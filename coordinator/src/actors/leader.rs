@@ -26,7 +26,9 @@ use crate::actors::hold_watch::HoldWatch;
 use crate::actors::starter::Starter;
 use crate::actors::sweeper::{self, Sweeper};
 use crate::actors::term_loop::TermLoop;
-use crate::actors::{compactor, expiry_clock, lease_keeper, outage_watch, schedule_clock};
+use crate::actors::{
+    compactor, expiry_clock, key_watch, lease_keeper, outage_watch, schedule_clock,
+};
 use crate::api::ensure_identity;
 use crate::core::Core;
 use crate::job_log::JobLog;
@@ -140,6 +142,7 @@ impl LeaderTasks {
                 schedule_clock::start(core, &term),
                 expiry_clock::start(core, &term),
                 compactor::start(core, &term),
+                key_watch::start(core, &term),
             ],
             term,
         }

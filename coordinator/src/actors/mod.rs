@@ -9,6 +9,7 @@
 //! | lease keeper | ends the leases of workers that fell silent |
 //! | outage watch | has the ledger know of outages that no worker reports |
 //! | hold watch | has holds on members whose history is a log looked after |
+//! | key watch | seals secrets again when the cluster key has changed |
 //! | schedule clock | submits the backups that are due |
 //! | compactor | submits compactions of the chains that schedules go on with |
 //! | starter, finisher, hold releaser, sweeper, expirer | perform one kind of effect each ([`effect_runner`]) |
@@ -22,6 +23,7 @@ pub(crate) mod expiry_clock;
 pub(crate) mod finisher;
 pub(crate) mod hold_keeper;
 pub(crate) mod hold_watch;
+pub(crate) mod key_watch;
 pub(crate) mod leader;
 pub(crate) mod lease_keeper;
 pub(crate) mod outage_watch;

@@ -170,6 +170,7 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
         storage_full: raft.storage_full,
         catching_up: raft.is_catching_up,
         starting: founds && ledger.cluster().is_none(),
+        cluster_keys: present.as_ref().and_then(|it| it.term.cluster_keys()),
         foreign_slots: (present.as_ref())
             .map(|present| present.term.hold_statuses.foreign())
             .unwrap_or_default(),

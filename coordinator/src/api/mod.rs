@@ -33,6 +33,6 @@ pub use coordinator::Coordinator;
 pub(crate) use job_view::{path_of, standstill};
 pub(crate) use job_waits::starved_text;
 pub use passing::PASSED_ON;
-pub(crate) use peers::{Peers, all_read, watch_peers};
+pub(crate) use peers::{Peers, all_read, coordinator_keys, watch_peers};
 pub(crate) use slot_holders::is_foreign;
 pub(crate) use view_context::ViewContext;

@@ -5,6 +5,7 @@
 
 use futures::future::{BoxFuture, join_all};
 use holdfast_ledger::COMMAND_LEVEL;
+use holdfast_proto::v1;
 use holdfast_raft::{Member, NodeReport};
 use holdfast_types::{NodeId, Timestamp};
 use std::collections::BTreeMap;
@@ -106,6 +107,23 @@ pub(crate) fn all_read(core: &Core, level: u32) -> bool {
     others.all(|member| core.peers.get(member.node).report.command_level >= level)
 }
 
+/// Returns the key file of each coordinator, this one's first.
+pub(crate) fn coordinator_keys(core: &Core) -> Vec<v1::ProcessKeys> {
+    let (own, file) = (core.config.raft.node, core.config.cluster_key.file());
+    let others = core.replica.members().into_iter();
+    let others = others.filter(|member| member.node != own).map(|member| {
+        let peer = core.peers.get(member.node);
+        let file = peer.report.key_file.filter(|_| peer.silent_since.is_none());
+        (member.node, file)
+    });
+    let all = std::iter::once((own, Some((file.revision(), file.trusted_ids())))).chain(others);
+    all.map(|(node, file)| v1::ProcessKeys {
+        process: format!("coordinator {node}"),
+        file: file.map(|(revision, keys)| v1::KeyFile { revision, keys }),
+    })
+    .collect()
+}
+
 /// Asks the other coordinators again and again, until this one shuts down.
 pub(crate) async fn watch_peers(core: Arc<Core>) {
     let closing = core.closing.clone();
@@ -114,6 +132,8 @@ pub(crate) async fn watch_peers(core: Arc<Core>) {
         .await
         .is_some()
     {
+        let file = core.config.cluster_key.file();
+        (core.replica.node()).report_key_file(file.revision(), file.trusted_ids());
         let mut members = core.replica.members();
         members.retain(|member| member.node != core.config.raft.node);
         core.peers.retain(&members);

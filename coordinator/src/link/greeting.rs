@@ -1,6 +1,7 @@
 //! How a worker is taken on, or turned away.
 
 use holdfast_ledger::{Action, Outcome};
+use holdfast_node::ClusterKey;
 use holdfast_proto::{Lease, cluster_from_wire, v1};
 use holdfast_types::{ErrorCode, Fault, Incarnation, Locality, WorkerId};
 use std::collections::BTreeSet;
@@ -81,7 +82,7 @@ pub(super) async fn greet(
     hello: v1::Hello,
 ) -> Result<(TermHandle, WorkerHello), HelloError> {
     let cluster = cluster_from_wire(&hello.cluster_id).map_err(HelloError::Dismissed)?;
-    let key_check = hello.key_check.clone();
+    let has_other_key = !shares_key(&core.config.cluster_key, &hello);
     let announced = read_hello(hello).map_err(HelloError::Dismissed)?;
     let present = core.current_term.present().ok_or(HelloError::NotLeader)?;
     if !core.replica.leads_for_sure() {
@@ -102,12 +103,22 @@ pub(super) async fn greet(
             .hint("point the worker at the coordinators of its own cluster"),
         ));
     }
-    if !key_check.is_empty() && key_check != core.config.cluster_key.check_value() {
+    if has_other_key {
         return Err(other_key(core, &announced.worker, cluster.is_some()));
     }
     make_room(core, &present.term, &announced).await?;
     register(core, &announced).await?;
     Ok((present, announced))
+}
+
+/// Whether the worker and this coordinator each trust the key that the other seals with. TLS
+/// proves that only if they have no certificates of their own.
+fn shares_key(key: &ClusterKey, hello: &v1::Hello) -> bool {
+    let own = key.file().trusted_ids();
+    let trusts =
+        |trusted: &[String], other: &[String]| other.first().is_some_and(|id| trusted.contains(id));
+    (hello.key_check.is_empty() || hello.key_check == key.check_value())
+        && (hello.key_file.iter()).all(|file| trusts(&own, &file.keys) && trusts(&file.keys, &own))
 }
 
 /// Sees to it that no other process is registered under the worker's id: ends the registration of one that is gone, refuses
@@ -239,6 +250,26 @@ mod tests {
             slots: 4,
             ..v1::Hello::default()
         }
+    }
+
+    #[test]
+    fn a_worker_needs_the_current_key_and_may_have_a_next_one() {
+        let key = ClusterKey::from_bytes(&[7; 32]);
+        let (own, other) = (key.id(), ClusterKey::from_bytes(&[8; 32]).id());
+        for (keys, expected) in [
+            (vec![own.clone()], true),
+            (vec![own.clone(), other.clone()], true),
+            (vec![other.clone(), own], false),
+            (vec![other], false),
+        ] {
+            let hello = v1::Hello {
+                key_check: key.check_value().into(),
+                key_file: Some(v1::KeyFile { revision: 1, keys }),
+                ..hello()
+            };
+            assert_eq!(shares_key(&key, &hello), expected, "{hello:?}");
+        }
+        assert!(shares_key(&key, &hello()), "release 0.1.0 names no keys");
     }
 
     #[test]

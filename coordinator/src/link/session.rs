@@ -179,6 +179,7 @@ async fn hear(
     match message.body {
         Some(Up::Heartbeat(heartbeat)) => {
             term.sessions.note_activities(worker, heartbeat.activities);
+            (term.sessions).note_keys(worker, heartbeat.key_file, heartbeat.task_keys);
             // Silence, not an error: the worker's own clock decides when it has waited too long.
             if core.replica.leads_for_sure() {
                 let ack = v1::HeartbeatAck {

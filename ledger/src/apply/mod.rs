@@ -175,6 +175,7 @@ impl<'a> Apply<'a> {
                 party,
                 fault,
             } => self.job_waits(*job, *member, *party, fault),
+            Action::Reseal { pairs } => Ok(self.ledger.reseal(pairs)),
             Action::RaiseLevel { level } => Ok(self.raise_level(*level)),
             Action::PutUser { user, alter } => self.put_user(user, *alter),
             Action::DropUser { user } => self.drop_user(user),

@@ -116,6 +116,11 @@ fn moving_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
+fn resealing_commands() -> Vec<Command> {
+    let log = crate::secrets::resealed().1.log.into_iter();
+    log.map(|(_, command)| command).collect()
+}
+
 fn placing_commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::CreateSchedule {
@@ -498,6 +503,7 @@ fn version_2_is_read_and_written_as_ever() {
     for (name, commands, snapshot_version) in [
         ("options", commands_with_options(), 2),
         ("moves", moving_commands(), 2),
+        ("reseal", resealing_commands(), 2),
         ("places", placing_commands(), 1),
         ("held", held_commands(), 1),
         ("outages", waiting_commands(), 2),
@@ -557,12 +563,14 @@ fn the_fixture_holds_every_action() {
             Action::FormerHoldReleased { .. } => 34,
             Action::JobWaits { .. } => 35,
             Action::RaiseLevel { .. } => 36,
+            Action::Reseal { .. } => 37,
         }
     }
-    let mut seen = [false; 37];
+    let mut seen = [false; 38];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
+        .chain(resealing_commands())
         .chain(moving_commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
@@ -573,5 +581,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 37]);
+    assert_eq!(seen, [true; 38]);
 }

@@ -21,6 +21,7 @@ mod moves;
 mod outages;
 mod reports;
 mod schedules;
+mod secrets;
 mod settling;
 mod snapshots;
 mod specs;

@@ -37,9 +37,7 @@ pub(super) struct Authority {
 impl Authority {
     pub(super) fn of(key: &ClusterKey) -> Result<Self, Fault> {
         let pair = key_pair(&key.authority_seed())?;
-        let id: String = (key.check_value().iter().take(4))
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let id = key.id();
         let mut params = CertificateParams::default();
         params.distinguished_name = name(&format!("Holdfast cluster {id}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

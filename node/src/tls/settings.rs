@@ -19,6 +19,7 @@ use x509_parser::parse_x509_certificate;
 use super::authority::{Authority, NODE_HOST};
 use super::files::{CertificateFiles, KeyFiles, PemFile, unusable};
 use super::{NODE_USER, TlsOptions};
+use crate::ClusterKey;
 
 /// HTTP/2, as ALPN names it. gRPC clients insist on it.
 const PROTOCOL: &[u8] = b"h2";
@@ -43,11 +44,14 @@ impl Settings {
         let time = Arc::new(EnvTime(Arc::clone(&env.clock)));
         let mut of_key = RootCertStore::empty();
         let mut derived = None;
-        if let Some(key) = &options.key {
-            let authority = Authority::of(key)?;
-            let (chain, key) = authority.issue(env, &options.hosts)?;
-            let certified = CertifiedKey::from_der(chain, key, &provider).map_err(invalid)?;
-            derived = Some(Arc::new(certified));
+        for key in options.key.iter().flat_map(ClusterKey::trusted) {
+            let authority = Authority::of(&key)?;
+            // The current key comes first.
+            if derived.is_none() {
+                let (chain, key) = authority.issue(env, &options.hosts)?;
+                let certified = CertifiedKey::from_der(chain, key, &provider).map_err(invalid)?;
+                derived = Some(Arc::new(certified));
+            }
             of_key.add(authority.certificate).map_err(invalid)?;
         }
         let servers = with_authorities(of_key.clone(), &files.server_authorities)?;

@@ -228,7 +228,15 @@ impl Agent {
             .is_none_or(|sent| now.saturating_sub(sent) >= session.heartbeat);
         if due {
             session.last_sent = Some(now);
+            let key_file = self.key_file();
+            let task_keys = self.held.iter().map(|(lease, held)| v1::TaskKey {
+                job: lease.task.job.0,
+                key: held.task.key.clone(),
+            });
+            let is_former = |task: &v1::TaskKey| Some(&task.key) != key_file.keys.first();
             let heartbeat = v1::Heartbeat {
+                task_keys: task_keys.filter(is_former).collect(),
+                key_file: Some(key_file),
                 sequence: self.leases.sending(now),
                 activities: self
                     .held
@@ -238,6 +246,14 @@ impl Agent {
                     .collect(),
             };
             self.send(Body::Heartbeat(heartbeat));
+        }
+    }
+
+    fn key_file(&self) -> v1::KeyFile {
+        let file = self.shared.config.cluster_key.file();
+        v1::KeyFile {
+            revision: file.revision(),
+            keys: file.trusted_ids(),
         }
     }
 
@@ -350,6 +366,7 @@ impl Handler<GetHello> for Agent {
                 .map(|lease| v1::HeldLease::from(*lease))
                 .collect(),
             key_check: config.cluster_key.check_value().into(),
+            key_file: Some(self.key_file()),
         }))
     }
 }

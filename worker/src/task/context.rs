@@ -3,6 +3,7 @@
 use actix::Addr;
 use holdfast_collection::CollectionStore;
 use holdfast_format::{DataKey, Envelope};
+use holdfast_node::ClusterKey;
 use holdfast_proto::{Grant, Lease, LeaseReportBody, Work};
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::{
@@ -33,6 +34,8 @@ pub(crate) struct TaskContext {
     /// Cancelled when the task has no lease any more.
     pub(crate) abort: CancellationToken,
     pub(crate) activity: Activity,
+    /// Seals this task's span bounds. The ledger compares them, so the key must not change.
+    pub(crate) bound_key: ClusterKey,
     /// Number of the last report.
     pub(crate) sequence: Arc<AtomicU64>,
     /// Counts whatever still exists of the task.
@@ -43,6 +46,7 @@ impl TaskContext {
     pub(crate) fn new(shared: Arc<Core>, grant: Grant, agent: Addr<Agent>) -> Self {
         let activity = Activity::new(Arc::clone(&shared.env.clock));
         Self {
+            bound_key: shared.config.cluster_key.pinned(),
             shared,
             grant: Arc::new(grant),
             agent,
@@ -259,7 +263,7 @@ impl TaskContext {
     }
 
     pub(crate) fn seal(&self, key: &[u8]) -> SealedBytes {
-        self.shared.config.cluster_key.seal_bound(key)
+        self.bound_key.seal_bound(key)
     }
 
     /// A range of keys, from its sealed bounds.
@@ -269,9 +273,10 @@ impl TaskContext {
         end: &SealedBytes,
     ) -> Result<KeyRange, Fault> {
         let key = &self.shared.config.cluster_key;
+        let open = |bound| key.open_bound(bound).map_err(|it| it.blame(Party::Worker));
         Ok(KeyRange {
-            start: key.open_bound(start)?.into(),
-            end: key.open_bound(end)?.into(),
+            start: open(start)?.into(),
+            end: open(end)?.into(),
         })
     }
 }
@@ -282,7 +287,8 @@ pub(crate) fn envelope(shared: &Core, key: Option<&ChainKey>) -> Result<Envelope
         return Ok(Envelope::Clear);
     };
     let cluster_key = &shared.config.cluster_key;
-    let secret = cluster_key.open_data_key(key.id, &key.sealed)?;
+    let secret = cluster_key.open_data_key(key.id, &key.sealed);
+    let secret = secret.map_err(|fault| fault.blame(Party::Worker))?;
     DataKey::from_slice(&secret).map(Envelope::Sealed)
 }
 

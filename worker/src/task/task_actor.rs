@@ -25,6 +25,8 @@ pub(crate) struct TaskHandle {
     stop: CancellationToken,
     abort: DropGuard,
     activity: Activity,
+    /// The id of the cluster key that it seals with.
+    pub(crate) key: String,
 }
 
 impl TaskHandle {
@@ -34,6 +36,7 @@ impl TaskHandle {
             stop: task_context.stop.clone(),
             abort: task_context.abort.clone().drop_guard(),
             activity: task_context.activity.clone(),
+            key: task_context.bound_key.id(),
             address: TaskActor {
                 begun: Some((task_context, permit)),
             }

@@ -119,7 +119,7 @@ async fn beat(up: mpsc::Sender<v1::WorkerMessage>, every: Duration) {
         }
         let heartbeat = v1::Heartbeat {
             sequence,
-            activities: Vec::new(),
+            ..v1::Heartbeat::default()
         };
         say(&up, Up::Heartbeat(heartbeat)).await;
         tokio::time::sleep(every).await;

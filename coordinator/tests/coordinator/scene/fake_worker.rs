@@ -221,7 +221,7 @@ async fn beat(up: mpsc::Sender<v1::WorkerMessage>, every: Duration) {
     for sequence in 1.. {
         let heartbeat = v1::Heartbeat {
             sequence,
-            activities: Vec::new(),
+            ..v1::Heartbeat::default()
         };
         if up.send(message(Up::Heartbeat(heartbeat))).await.is_err() {
             return;
