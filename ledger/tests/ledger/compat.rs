@@ -116,6 +116,11 @@ fn moving_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
+fn resealing_commands() -> Vec<Command> {
+    let log = crate::secrets::resealed().1.log.into_iter();
+    log.map(|(_, command)| command).collect()
+}
+
 fn placing_commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::CreateSchedule {
@@ -499,6 +504,7 @@ fn version_2_is_read_and_written_as_ever() {
     for (name, commands, snapshot_version) in [
         ("options", commands_with_options(), 2),
         ("moves", moving_commands(), 2),
+        ("reseal", resealing_commands(), 2),
         ("places", placing_commands(), 1),
         ("held", held_commands(), 1),
         ("outages", waiting_commands(), 2),
@@ -559,13 +565,15 @@ fn the_fixture_holds_every_action() {
             Action::FormerHoldReleased { .. } => 34,
             Action::JobWaits { .. } => 35,
             Action::RaiseLevel { .. } => 36,
-            Action::Access(_) => 37,
+            Action::Reseal { .. } => 37,
+            Action::Access(_) => 38,
         }
     }
-    let mut seen = [false; 38];
+    let mut seen = [false; 39];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
+        .chain(resealing_commands())
         .chain(moving_commands())
         .chain(crate::access::commands())
         .chain(placing_commands());
@@ -577,5 +585,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 38]);
+    assert_eq!(seen, [true; 39]);
 }
