@@ -53,10 +53,9 @@ pub(super) fn infer(
     Ok(match expr {
         Expr::Null | Expr::Text(_) | Expr::Placeholder(_) => ColumnType::Text,
         Expr::Bool(_) | Expr::IsNull { .. } => ColumnType::Bool,
-        Expr::In { operand, list, .. } => {
-            of(operand)?;
-            for item in list {
-                of(item)?;
+        Expr::In { .. } | Expr::Between { .. } => {
+            for part in expr.parts() {
+                of(part)?;
             }
             ColumnType::Bool
         }

@@ -144,10 +144,39 @@ pub(super) fn scalar(
                 false => Value::Bool(*is_negated),
             })
         }
+        Expr::Between {
+            operand,
+            bounds,
+            is_negated,
+        } => {
+            let is_inside = is_between(context, row, operand, bounds)?;
+            Ok(is_inside.map_or(Value::Null, |is_inside| {
+                Value::Bool(is_inside != *is_negated)
+            }))
+        }
         Expr::Call(call) => self::call(context, row, call),
         Expr::Cast(operand, name) => cast(context, scalar(context, row, operand)?, *name),
         Expr::Case(case) => self::case(context, row, case),
     }
+}
+
+/// Evaluates `BETWEEN`. `None` is NULL.
+fn is_between(
+    context: &EvalContext<'_>,
+    row: Row<'_>,
+    operand: &Expr,
+    bounds: &[Expr; 2],
+) -> Result<Option<bool>, SqlError> {
+    let value = scalar(context, row, operand)?;
+    let mut is_inside = Some(true);
+    for (bound, outside) in bounds.iter().zip([Ordering::Less, Ordering::Greater]) {
+        match compare_typed(context, &value, &scalar(context, row, bound)?)? {
+            Some(ordering) if ordering == outside => return Ok(Some(false)),
+            Some(_) => {}
+            None => is_inside = None,
+        }
+    }
+    Ok(is_inside)
 }
 
 fn case(context: &EvalContext<'_>, row: Row<'_>, case: &Case) -> Result<Value, SqlError> {

@@ -317,3 +317,45 @@ fn what_makes_no_sense_is_refused() {
     let error = run_with("SELECT statsu FROM j", &[]).expect_err("a typing error");
     assert_eq!(error.hint.as_deref(), Some("did you mean status?"));
 }
+
+#[test]
+fn chains_of_operators_are_bounded() {
+    for (first, link) in [
+        ("1", " + 1"),
+        ("1", " * 1"),
+        ("true", " AND true"),
+        ("false", " OR false"),
+        ("1", "::int"),
+        ("now()", " AT TIME ZONE 'UTC'"),
+    ] {
+        let chain = |links: usize| format!("{first}{}", link.repeat(links));
+        let error = run_with(&format!("SELECT {}", chain(100_000)), &[]).expect_err(link);
+        assert_eq!(error.state, "54001", "{link}");
+        // Chains inside each other add up.
+        let nested = format!("SELECT ({}){}", chain(600), link.repeat(600));
+        assert_eq!(parse(&nested).expect_err(link).state, "54001", "{link}");
+        // Chains beside each other do not.
+        let beside = format!("SELECT coalesce({0}, {0}), {0}", chain(600));
+        assert!(parse(&beside).is_ok(), "{link}");
+    }
+    let sum = run_with(&format!("SELECT 0{}", " + 1".repeat(200)), &[]);
+    assert_eq!(sum.expect("a sum").rows, [[Value::Int(200)]]);
+}
+
+#[test]
+fn between_evaluates_its_operand_once() {
+    let levels = 50;
+    let nested = ") BETWEEN false AND true".repeat(levels);
+    let rows = run_with(&format!("SELECT {}true{nested}", "(".repeat(levels)), &[]);
+    assert_eq!(rows.expect("rows").rows, [[Value::Bool(true)]]);
+    for (condition, expected) in [
+        ("1 BETWEEN 1 AND 1", Value::Bool(true)),
+        ("3 BETWEEN 1 AND 2", Value::Bool(false)),
+        ("0 NOT BETWEEN 1 AND 2", Value::Bool(true)),
+        ("3 BETWEEN NULL AND 2", Value::Bool(false)),
+        ("1 NOT BETWEEN NULL AND 2", Value::Null),
+    ] {
+        let rows = run_with(&format!("SELECT {condition}"), &[]).expect(condition);
+        assert_eq!(rows.rows, [[expected]], "{condition}");
+    }
+}

@@ -35,6 +35,12 @@ pub(crate) enum Expr {
         list: Vec<Expr>,
         is_negated: bool,
     },
+    Between {
+        operand: Box<Expr>,
+        /// The lower bound, then the upper one.
+        bounds: Box<[Expr; 2]>,
+        is_negated: bool,
+    },
     Call(Call),
     Cast(Box<Expr>, TypeName),
     Case(Box<Case>),
@@ -52,6 +58,9 @@ impl Expr {
             Self::In { operand, list, .. } => {
                 std::iter::once(operand.as_ref()).chain(list).collect()
             }
+            Self::Between {
+                operand, bounds, ..
+            } => bounds.iter().chain([operand.as_ref()]).collect(),
             Self::Case(case) => {
                 let branches = case.branches.iter().flat_map(|(when, then)| [when, then]);
                 (case.operand.iter().chain(branches))
@@ -73,6 +82,9 @@ impl Expr {
             Self::In { operand, list, .. } => {
                 std::iter::once(operand.as_mut()).chain(list).collect()
             }
+            Self::Between {
+                operand, bounds, ..
+            } => bounds.iter_mut().chain([operand.as_mut()]).collect(),
             Self::Case(case) => {
                 let branches = case.branches.iter_mut();
                 let branches = branches.flat_map(|(when, then)| [when, then]);

@@ -128,6 +128,13 @@ fn expr() -> BoxedStrategy<Expr> {
                     is_negated
                 }
             ),
+            (boxed.clone(), [inner.clone(), inner.clone()], any::<bool>()).prop_map(
+                |(operand, bounds, is_negated)| Expr::Between {
+                    operand,
+                    bounds: Box::new(bounds),
+                    is_negated
+                }
+            ),
             ("[a-z]{3,6}_f", vec(inner, 0..3), any::<bool>()).prop_map(
                 |(function, arguments, is_distinct)| {
                     let is_of_rows = arguments.is_empty() && is_distinct;

@@ -3,6 +3,7 @@
 //! Whatever is asked for at a token and not found there is remembered, so that an error can say what was expected, and which word was probably meant.
 
 mod backups;
+mod expressions;
 mod jobs;
 mod lists;
 mod objects;
@@ -66,6 +67,8 @@ pub(super) struct Parser<'a> {
     /// What was asked for at this token, in capitals.
     expected: Vec<String>,
     depth: usize,
+    /// The longest chain of operators among the operands of the expression being parsed.
+    longest_chain: usize,
 }
 
 /// The result of parsing a part of a statement.
@@ -79,6 +82,7 @@ impl<'a> Parser<'a> {
             at: 0,
             expected: Vec::new(),
             depth: 0,
+            longest_chain: 0,
         })
     }
 

@@ -62,6 +62,21 @@ impl Printer<'_, '_> {
                 self.list(list, Self::expr)?;
                 self.put(")")
             }
+            Expr::Between {
+                operand,
+                bounds,
+                is_negated,
+            } => {
+                self.part(operand)?;
+                self.put(if *is_negated {
+                    " NOT BETWEEN "
+                } else {
+                    " BETWEEN "
+                })?;
+                self.part(&bounds[0])?;
+                self.put(" AND ")?;
+                self.part(&bounds[1])
+            }
             Expr::Call(call) => self.call(call),
             Expr::Cast(operand, name) => {
                 self.part(operand)?;
