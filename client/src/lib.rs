@@ -4,6 +4,7 @@
 //! The wire messages of `holdfast.v1` are the data model of the interface: they are what every front end shows, they are
 //! documented field by field in `proto/`, and a second set of structs would only repeat them.
 
+mod access;
 mod api;
 mod grpc;
 mod health;
@@ -15,6 +16,7 @@ mod times;
 mod watch;
 mod zone;
 
+pub use access::{describe_role, read_audit_log};
 pub use api::{ControlApi, JobStream};
 pub use grpc::GrpcClient;
 pub use health::{Health, Level, Problem, protected_until};

@@ -121,6 +121,7 @@ fn page(is_well: bool) -> String {
             cluster_id: "ab".to_owned(),
             node: 1,
             leader: u64::from(is_well),
+            open: !is_well,
             coordinators: vec![v1::Coordinator {
                 node: 1,
                 address: "c1:1".to_owned(),
@@ -168,7 +169,7 @@ fn page(is_well: bool) -> String {
 #[test]
 fn every_alert_fires_when_something_is_wrong_and_none_when_all_is_well() {
     let (well, ill) = (page(true), page(false));
-    assert_eq!(rules().len(), 10);
+    assert_eq!(rules().len(), 11);
     for (name, expression) in rules() {
         assert!(!fires(expression, &well), "{name}\n{well}");
         let ill = match expression.starts_with("absent") {

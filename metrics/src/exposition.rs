@@ -87,6 +87,11 @@ impl ScrapeData {
             flag(status.storage_full),
         );
         page.figure(
+            "holdfast_open",
+            "Whether it or the leader listens beyond loopback without requiring authentication",
+            flag(status.open),
+        );
+        page.figure(
             "holdfast_applied_index",
             "The last change of the cluster's state that it has applied",
             status.applied_index as f64,

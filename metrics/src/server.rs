@@ -1,10 +1,10 @@
 //! The server: one page over HTTP.
 
 use bytes::Bytes;
-use holdfast_client::{ControlApi, Health, v1};
-use holdfast_env::{Connection, Env, Listener};
-use holdfast_types::{ErrorCode, Fault};
-use http::{Method, Request, Response, StatusCode, header};
+use holdfast_client::{ControlApi, Health, Interface, Logins, Origin, Proof, TOKEN_PREFIX, v1};
+use holdfast_env::{Connection, Env, Identity, Listener, is_loopback};
+use holdfast_types::{ErrorCode, Fault, Secret};
+use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -44,7 +44,7 @@ impl MetricsServer {
     ///
     /// # Errors
     /// The address cannot be listened on.
-    pub async fn start(listen: &str, env: Env, api: Arc<dyn ControlApi>) -> Result<Self, Fault> {
+    pub async fn start(listen: &str, env: Env, logins: Arc<dyn Logins>) -> Result<Self, Fault> {
         let listener = env.net.listen(listen).await.map_err(|error| {
             Fault::new(
                 ErrorCode::Unavailable,
@@ -54,7 +54,7 @@ impl MetricsServer {
         })?;
         let address = listener.local_address();
         let closing = CancellationToken::new();
-        let serving = accept(listener, env, api);
+        let serving = accept(listener, env, logins);
         tokio::spawn(closing.clone().run_until_cancelled_owned(serving));
         Ok(Self {
             address,
@@ -69,7 +69,7 @@ impl MetricsServer {
     }
 }
 
-async fn accept(mut listener: Box<dyn Listener>, env: Env, api: Arc<dyn ControlApi>) {
+async fn accept(mut listener: Box<dyn Listener>, env: Env, logins: Arc<dyn Logins>) {
     let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
     // They end with this.
     let mut connections = JoinSet::new();
@@ -80,9 +80,9 @@ async fn accept(mut listener: Box<dyn Listener>, env: Env, api: Arc<dyn ControlA
                 let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
                     continue;
                 };
-                let (env, api) = (env.clone(), Arc::clone(&api));
+                let (env, logins) = (env.clone(), Arc::clone(&logins));
                 connections.spawn(async move {
-                    serve(connection, &env, &api).await;
+                    serve(connection, &env, logins.as_ref()).await;
                     drop(place);
                 });
             }
@@ -94,9 +94,20 @@ async fn accept(mut listener: Box<dyn Listener>, env: Env, api: Arc<dyn ControlA
     }
 }
 
-async fn serve(connection: Connection, env: &Env, api: &Arc<dyn ControlApi>) {
+async fn serve(connection: Connection, env: &Env, logins: &dyn Logins) {
+    let (peer, identity) = (&connection.peer, &connection.identity);
     let answering = service_fn(|request: Request<Incoming>| async move {
-        Ok::<_, Infallible>(answer(request.method(), request.uri().path(), env, api.as_ref()).await)
+        let (request, _) = request.into_parts();
+        let scrape = async {
+            let is_required = logins.requires_authentication();
+            let proof = proof(&request.headers, peer, identity.get(), is_required)?;
+            let origin = Origin {
+                address: peer.clone(),
+                interface: Interface::Http,
+            };
+            take(env, logins.log_in(origin, proof).await?.as_ref()).await
+        };
+        Ok::<_, Infallible>(answer(&request.method, request.uri.path(), scrape).await)
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -108,15 +119,37 @@ async fn serve(connection: Connection, env: &Env, api: &Arc<dyn ControlApi>) {
     }
 }
 
+/// Returns what a scraper has presented.
+fn proof(
+    headers: &HeaderMap,
+    peer: &str,
+    identity: &Identity,
+    is_required: bool,
+) -> Result<Proof, Fault> {
+    let header = headers.get(header::AUTHORIZATION);
+    let header = header.map(|value| Secret::new(String::from_utf8_lossy(value.as_bytes())));
+    // A proxy in front of an open port may pass on credentials of its own.
+    let header = header.filter(|header| is_required || header.expose().contains(TOKEN_PREFIX));
+    match (header, identity) {
+        (Some(_), Identity::Plaintext) if !is_loopback(peer) => Err(Fault::new(
+            ErrorCode::Unauthenticated,
+            "credentials from other machines are accepted only over https",
+        )),
+        (Some(header), _) => Ok(Proof::Header(header)),
+        // The process reads the metrics itself, for every scraper on its machine.
+        (None, _) if is_loopback(peer) => Ok(Proof::Connection(Identity::Node)),
+        (None, identity) => Ok(Proof::Connection(identity.clone())),
+    }
+}
+
 async fn answer(
     method: &Method,
     path: &str,
-    env: &Env,
-    api: &dyn ControlApi,
+    scrape: impl Future<Output = Result<ScrapeData, Fault>>,
 ) -> Response<Full<Bytes>> {
     match (method, path) {
         (&Method::GET, "/metrics") => {
-            let taken = tokio::time::timeout(SCRAPE, take(env, api)).await;
+            let taken = tokio::time::timeout(SCRAPE, scrape).await;
             let taken = taken.unwrap_or_else(|_| {
                 Err(Fault::new(
                     ErrorCode::Unavailable,
@@ -127,7 +160,7 @@ async fn answer(
             match text {
                 Ok(Ok(text)) => page(StatusCode::OK, OPEN_METRICS, text),
                 Ok(Err(_)) => plain(StatusCode::INTERNAL_SERVER_ERROR, "no text".to_owned()),
-                Err(fault) => plain(StatusCode::SERVICE_UNAVAILABLE, fault.to_string()),
+                Err(fault) => error_page(&fault),
             }
         }
         (_, "/metrics") => plain(
@@ -150,6 +183,20 @@ async fn take(env: &Env, api: &dyn ControlApi) -> Result<ScrapeData, Fault> {
     })
 }
 
+fn error_page(fault: &Fault) -> Response<Full<Bytes>> {
+    let status = match fault.code {
+        ErrorCode::Unauthenticated => StatusCode::UNAUTHORIZED,
+        ErrorCode::PermissionDenied => StatusCode::FORBIDDEN,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    let mut response = plain(status, fault.to_string());
+    if status == StatusCode::UNAUTHORIZED {
+        let scheme = header::HeaderValue::from_static("Bearer");
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
+    }
+    response
+}
+
 fn plain(status: StatusCode, text: String) -> Response<Full<Bytes>> {
     page(status, "text/plain; charset=utf-8", format!("{text}\n"))
 }
@@ -160,4 +207,32 @@ fn page(status: StatusCode, kind: &'static str, text: String) -> Response<Full<B
     let kind = header::HeaderValue::from_static(kind);
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_this_machine_is_served_without_a_login() {
+        let (near, far) = ("127.0.0.1:1", "192.0.2.1:1");
+        let (token, foreign) = (Some("Bearer hft_x"), Some("Basic eDp5"));
+        let (clear, tls) = (Identity::Plaintext, Identity::Anonymous);
+        for (value, peer, identity, is_required, expected) in [
+            (None, near, &clear, true, "Ok(Connection(Node))"),
+            (None, far, &clear, true, "Ok(Connection(Plaintext))"),
+            (None, far, &tls, true, "Ok(Connection(Anonymous))"),
+            (token, near, &clear, false, "Ok(Header("),
+            (token, far, &tls, true, "Ok(Header("),
+            (token, far, &clear, true, "Err("),
+            (foreign, far, &clear, false, "Ok(Connection(Plaintext))"),
+            (foreign, far, &tls, true, "Ok(Header("),
+        ] {
+            let value = value.map(header::HeaderValue::from_static);
+            let headers = value.into_iter().map(|it| (header::AUTHORIZATION, it));
+            let proof = proof(&headers.collect(), peer, identity, is_required);
+            let shown = format!("{proof:?}");
+            assert!(shown.starts_with(expected), "{peer} {identity:?}: {shown}");
+        }
+    }
 }

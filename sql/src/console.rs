@@ -66,6 +66,11 @@ impl SqlConsole {
         }
     }
 
+    /// Sets the name that `current_user` returns. It has no effect on rights.
+    pub fn set_user(&mut self, name: String) {
+        self.session.user = name;
+    }
+
     /// Performs all statements of a text, up to the first that fails. A wait that is cancelled leaves its job alone.
     ///
     /// # Errors
@@ -167,6 +172,8 @@ fn fault(error: SqlError) -> Fault {
         sql::INSUFFICIENT_RESOURCES => ErrorCode::ResourceExhausted,
         sql::DISK_FULL => ErrorCode::StorageFull,
         sql::DATA_CORRUPTED => ErrorCode::Corrupted,
+        sql::INVALID_AUTHORIZATION => ErrorCode::Unauthenticated,
+        sql::INSUFFICIENT_PRIVILEGE => ErrorCode::PermissionDenied,
         sql::QUERY_CANCELED => ErrorCode::Cancelled,
         sql::FEATURE_NOT_SUPPORTED => ErrorCode::Unsupported,
         sql::INTERNAL_ERROR => ErrorCode::Internal,

@@ -1,5 +1,6 @@
 //! What statements do: calls of `ControlApi`, and rows of what it answers.
 
+mod access;
 mod arguments;
 mod backups;
 mod columns;
@@ -199,6 +200,12 @@ impl Execution<'_> {
             Statement::CreateUser(user) => self.create_user(user).await,
             Statement::AlterUser(user) => self.alter_user(user).await,
             Statement::DropUser { name, if_exists } => self.drop_user(name, *if_exists).await,
+            Statement::Grant(grant) => self.grant(grant).await,
+            Statement::Revoke(grant) => self.revoke(grant).await,
+            Statement::CreateToken(token) => self.create_token(statement, token).await,
+            Statement::DropToken { name, if_exists } => self.drop_token(name, *if_exists).await,
+            Statement::AllowStore(store) => self.allow_store(store).await,
+            Statement::DisallowStore(store) => self.disallow_store(store).await,
             Statement::DropHold { hold, force } => self.drop_hold(hold, *force).await,
             Statement::SetClusterSetting { name, value } => {
                 self.set_cluster_setting(name, value).await
@@ -247,6 +254,12 @@ impl Execution<'_> {
                 self.check_source(name, members, rows).await
             }
             Statement::ShowUsers => self.show_users(rows).await,
+            Statement::ShowGrants { scope, user } => {
+                self.show_grants(scope.as_ref(), user.as_deref(), rows).await
+            }
+            Statement::ShowTokens => self.show_tokens(rows).await,
+            Statement::ShowAllowedStores => self.show_allowed_stores(rows).await,
+            Statement::ShowAuditLog { limit } => self.show_audit_log(limit.as_ref(), rows).await,
             Statement::ShowHolds => self.show_holds(rows).await,
             Statement::ShowWorkers => self.show_workers(rows).await,
             Statement::ShowCluster => self.show_cluster(rows).await,

@@ -3,7 +3,7 @@
 use crate::syntax::options;
 
 /// Commands of the command line that errors name, and the statements that do the same; `#` stands for what the command is about.
-const STATEMENTS: [(&str, &str); 16] = [
+const STATEMENTS: [(&str, &str); 21] = [
     ("holdfast backups list", "SHOW BACKUPS"),
     ("holdfast backups show", "SHOW BACKUP"),
     ("holdfast connection alter", "ALTER EXTERNAL CONNECTION"),
@@ -11,12 +11,17 @@ const STATEMENTS: [(&str, &str); 16] = [
     ("holdfast hold drop", "DROP HOLD #"),
     ("holdfast hold list", "SHOW HOLDS"),
     ("holdfast job list", "SHOW JOBS"),
+    ("holdfast role grant", "GRANT"),
+    ("holdfast role list", "SHOW GRANTS"),
     ("holdfast schedule alter", "ALTER BACKUP SCHEDULE"),
     ("holdfast schedule list", "SHOW SCHEDULES"),
     ("holdfast schedule resume", "RESUME SCHEDULE #"),
     ("holdfast source check", "CHECK SOURCE #"),
     ("holdfast source list", "SHOW SOURCES"),
     ("holdfast status", "SHOW CLUSTER"),
+    ("holdfast store allow", "ALLOW STORE"),
+    ("holdfast store list", "SHOW ALLOWED STORES"),
+    ("holdfast token list", "SHOW TOKENS"),
     ("holdfast user list", "SHOW USERS"),
     ("holdfast user password", "ALTER USER"),
     ("holdfast verify", "VERIFY BACKUP"),

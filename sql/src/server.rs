@@ -16,22 +16,20 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_client::{ControlApi, Verifiers};
+use holdfast_client::Logins;
 use holdfast_env::{Connection, Env, Listener};
+use holdfast_node::Tls;
 use holdfast_types::{ErrorCode, Fault};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use crate::exec::Executor;
-use certificate::Certificate;
+use certificate::{Certificate, Identity};
 pub use certificate::CertificateFiles;
-use login::Failures;
 use registry::Registry;
 use session::ClientConnection;
 use wire::Wire;
@@ -48,7 +46,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Who may open a session, besides users by their passwords.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Access {
-    /// Everybody who connects from this machine, under any name and without a password.
+    /// Everybody who connects from this machine, under any name and without a password, while
+    /// authentication is not required.
     pub trusts_loopback: bool,
     /// Users from other machines without encryption too. Their passwords are not sent even then, but all that they say and are answered can be read, and changed, on the way.
     pub allows_plaintext: bool,
@@ -61,8 +60,11 @@ pub struct SqlOptions {
     pub listen: String,
     /// Who may open a session.
     pub access: Access,
-    /// What sessions are encrypted with; without it none is.
+    /// The port's own certificate.
     pub certificate: Option<CertificateFiles>,
+    /// The process's certificates. They verify clients, and stand in for `certificate`, once
+    /// authentication is required or if they come from a directory.
+    pub tls: Option<Tls>,
     /// Sessions at once.
     pub max_sessions: usize,
 }
@@ -75,6 +77,7 @@ impl SqlOptions {
             listen: listen.into(),
             access,
             certificate: None,
+            tls: None,
             max_sessions: 128,
         }
     }
@@ -97,15 +100,30 @@ impl Drop for SqlServer {
 /// The state that all sessions share.
 #[derive(Debug)]
 pub(crate) struct ServerContext {
-    executor: Executor,
     registry: Registry,
     access: Access,
     certificate: Option<Certificate>,
-    verifiers: Arc<dyn Verifiers>,
-    failures: Failures,
+    tls: Option<Tls>,
+    /// The only way to the cluster: each session gets the API of its own caller.
+    logins: Arc<dyn Logins>,
     env: Env,
     sessions: Arc<Semaphore>,
     closing: CancellationToken,
+}
+
+impl ServerContext {
+    /// Returns the settings for a TLS handshake, if the port offers one now.
+    async fn identity(&self) -> Option<Identity> {
+        let own = match &self.certificate {
+            Some(certificate) => Some(certificate.identity().await),
+            None => None,
+        };
+        let stands_in = own.is_none() && self.logins.requires_authentication();
+        match (self.tls.as_ref()).filter(|tls| stands_in || tls.has_certs_dir()) {
+            Some(tls) => Identity::of_process(tls, own),
+            None => own,
+        }
+    }
 }
 
 impl SqlServer {
@@ -116,8 +134,7 @@ impl SqlServer {
     pub async fn start(
         options: SqlOptions,
         env: Env,
-        api: Arc<dyn ControlApi>,
-        verifiers: Arc<dyn Verifiers>,
+        logins: Arc<dyn Logins>,
     ) -> Result<Self, Fault> {
         let certificate = match options.certificate {
             Some(files) => Some(Certificate::read(&env, files).await?),
@@ -135,11 +152,10 @@ impl SqlServer {
         let closing = CancellationToken::new();
         let shared = Arc::new(ServerContext {
             registry: Registry::new(Arc::clone(&env.entropy)),
-            executor: Executor::new(api, env.clone()),
             access: options.access,
             certificate,
-            verifiers,
-            failures: Failures::default(),
+            tls: options.tls,
+            logins,
             env,
             sessions: Arc::new(Semaphore::new(max_sessions)),
             closing: closing.clone(),
@@ -222,16 +238,4 @@ async fn serve(connection: Connection, shared: Arc<ServerContext>) {
     let session = ClientConnection::new(wire, Arc::clone(&shared), started);
     session.run().instrument(span).await;
     tracing::debug!(%peer, "an SQL session has ended");
-}
-
-fn is_loopback(peer: &str) -> bool {
-    let address = peer.parse::<SocketAddr>().map(|address| address.ip());
-    match address {
-        Ok(IpAddr::V4(address)) => address.is_loopback(),
-        Ok(IpAddr::V6(address)) => {
-            let mapped = address.to_ipv4_mapped();
-            address.is_loopback() || mapped.is_some_and(|address| address.is_loopback())
-        }
-        Err(_) => false,
-    }
 }

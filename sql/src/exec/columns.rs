@@ -81,6 +81,34 @@ pub(super) fn columns_of(
             ("created", Time),
             ("password_changed", Time),
         ]),
+        Statement::ShowGrants { .. } => fixed(&[("grantee", Text), ("role_name", Text), ("source_name", Text)]),
+        Statement::CreateToken(_) => fixed(&[("token_name", Text), ("expires", Time), ("secret", Text)]),
+        Statement::ShowTokens => fixed(&[
+            ("token_name", Text),
+            ("roles", TextArray),
+            ("username", Text),
+            ("created_by", Text),
+            ("created", Time),
+            ("expires", Time),
+            ("expired", Bool),
+            ("last_used", Time),
+        ]),
+        Statement::ShowAllowedStores => fixed(&[("prefix", Text), ("source_name", Text)]),
+        Statement::ShowAuditLog { .. } => fixed(&[
+            ("id", Int),
+            ("time", Time),
+            ("username", Text),
+            ("method", Text),
+            ("address", Text),
+            ("interface", Text),
+            ("action", Text),
+            ("source_name", Text),
+            ("detail", Text),
+            ("result", Text),
+            ("error", Text),
+            ("job_id", Int),
+            ("attempts", Int),
+        ]),
         Statement::ShowSources(None) => fixed(&[
             ("source_name", Text),
             ("kind", Text),
@@ -173,6 +201,11 @@ pub(super) fn columns_of(
         | Statement::CreateUser(_)
         | Statement::AlterUser(_)
         | Statement::DropUser { .. }
+        | Statement::Grant(_)
+        | Statement::Revoke(_)
+        | Statement::DropToken { .. }
+        | Statement::AllowStore(_)
+        | Statement::DisallowStore(_)
         | Statement::Set { .. }
         | Statement::Reset(_)
         | Statement::Begin

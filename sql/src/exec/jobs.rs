@@ -238,7 +238,7 @@ fn row(job: v1::Job, is_list: bool, leader: u64) -> Vec<Value> {
         Value::Text(job.kind),
         Value::Text(description),
         Value::Null,
-        Value::Null,
+        Value::some_text(job.owner),
         Value::Text(job.state),
         Value::some_text(running_status),
         Value::time(&job.created),

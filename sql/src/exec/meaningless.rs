@@ -7,7 +7,7 @@ use crate::syntax::ast::Statement;
 pub(super) fn refusal(statement: &Statement) -> Option<SqlError> {
     let why = match statement {
         Statement::AlterJobOwner { .. } => {
-            "ALTER JOB … OWNER TO: jobs have no owners, and every user may control all of them"
+            "ALTER JOB … OWNER TO: a job belongs to whoever submitted it, and roles decide who may control it"
         }
         Statement::ShowJobs(show) if show.options.has("resolved timestamp") => {
             "option resolved timestamp: it is told of changefeeds, and there are none here"

@@ -317,7 +317,10 @@ impl Execution<'_> {
         name: &str,
         value: &Expr,
     ) -> Result<StatementResult, SqlError> {
-        let value = self.number(value, "the value of a setting")?;
+        let value = match value {
+            Expr::Bool(is_on) => u64::from(*is_on),
+            value => self.number(value, "the value of a setting")?,
+        };
         self.api().set_setting(name, value).await?;
         Ok(StatementResult::Done("SET CLUSTER SETTING".to_owned()))
     }

@@ -465,8 +465,7 @@ fn row(schedule: v1::Schedule, is_for_backup: bool) -> Vec<Value> {
         Value::some_text(schedule.state),
         Value::Text(schedule.recurrence),
         Value::count(schedule.running.len()),
-        // Schedules have no owners.
-        Value::Null,
+        Value::some_text(schedule.owner),
         Value::time(&schedule.created),
         Value::Text(on_previous),
         Value::text(on_failure),

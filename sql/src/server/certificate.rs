@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{self, SHA256, SHA384, SHA512};
 use holdfast_env::{Env, without_mark};
+use holdfast_node::Tls;
 use holdfast_types::{EndPointHash, ErrorCode, Fault};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
@@ -31,6 +32,29 @@ pub(super) struct Identity {
     pub(super) config: Arc<ServerConfig>,
     /// The digest of the certificate by which passwords are bound to the channel; `None` if none is defined for its signature.
     pub(super) end_point: Option<Arc<[u8]>>,
+}
+
+impl Identity {
+    /// Verifies clients as the process does. Shows the port's own certificate, if it has one.
+    pub(super) fn of_process(tls: &Tls, own: Option<Self>) -> Option<Self> {
+        let (mut config, certificate) = tls.server_config(PROTOCOL)?;
+        let mut end_point = end_point(&certificate);
+        if let Some(own) = own {
+            config.cert_resolver = Arc::clone(&own.config.cert_resolver);
+            end_point = own.end_point;
+        }
+        let config = Arc::new(config);
+        Some(Self { config, end_point })
+    }
+}
+
+fn end_point(certificate: &CertificateDer<'_>) -> Option<Arc<[u8]>> {
+    let algorithm = match EndPointHash::of(certificate)? {
+        EndPointHash::Sha256 => &SHA256,
+        EndPointHash::Sha384 => &SHA384,
+        EndPointHash::Sha512 => &SHA512,
+    };
+    Some(Arc::from(digest::digest(algorithm, certificate).as_ref()))
 }
 
 impl fmt::Debug for Identity {
@@ -157,14 +181,7 @@ fn parse(files: &CertificateFiles, certificate: &[u8], key: &[u8]) -> Result<Ide
                 .hint("it begins with -----BEGIN CERTIFICATE-----"),
         );
     };
-    let end_point = EndPointHash::of(first).map(|hash| {
-        let algorithm = match hash {
-            EndPointHash::Sha256 => &SHA256,
-            EndPointHash::Sha384 => &SHA384,
-            EndPointHash::Sha512 => &SHA512,
-        };
-        Arc::from(digest::digest(algorithm, first).as_ref())
-    });
+    let end_point = end_point(first);
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {
         unusable(&files.key, "it holds no private key as PEM").hint(
             "it begins with -----BEGIN PRIVATE KEY-----; one with a password cannot be used: remove it with `openssl pkey`",

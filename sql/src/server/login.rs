@@ -1,37 +1,26 @@
-//! Who a client is: by where it comes from, or by a password.
+//! Logins: by client certificate, password or token, or by where the client connects from.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes};
-use holdfast_types::UserName;
+use holdfast_client::{ControlApi, Credential, Credentials, Interface, Origin, Proof};
+use holdfast_env::{Identity, is_loopback};
+use holdfast_types::{ErrorCode, Secret};
 use pgwire::messages::startup::{Authentication, PasswordMessageFamily};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 
+use super::ServerContext;
 use super::codec::WireError;
 use super::scram::{BOUND, Exchange, PLAIN, ScramError};
 use super::wire::{ConnectionLost, Wire};
-use super::{ServerContext, is_loopback};
 use crate::error::{SqlError, state};
 
-/// How long somebody waits for the answer that the password is wrong: guesses take their time.
-const PENALTY: Duration = Duration::from_secs(1);
 /// Bytes of a nonce, as in PostgreSQL.
 const NONCE: usize = 18;
-
-/// How often a password was wrong since the server was started.
-#[derive(Debug, Default)]
-pub(super) struct Failures(AtomicU64);
-
-impl Failures {
-    /// Counts one more.
-    fn note(&self) -> u64 {
-        self.0.fetch_add(1, Ordering::Relaxed) + 1
-    }
-}
+/// The user name with which a client announces a token as its password, unless a user has it.
+const TOKEN_USER: &str = "token";
 
 /// Why a client is not let in.
 pub(super) enum LoginError {
@@ -67,30 +56,96 @@ fn refuse(message: &str) -> SqlError {
     SqlError::new(state::INVALID_AUTHORIZATION, message)
 }
 
-/// Lets a client in, or does not.
+/// Lets a client in, or does not. Returns the session's user name and its API.
 pub(super) async fn check(
     wire: &mut Wire,
-    shared: &Arc<ServerContext>,
+    shared: &ServerContext,
     user: &str,
     peer: &str,
-) -> Result<(), LoginError> {
+) -> Result<(String, Arc<dyn ControlApi>), LoginError> {
+    let (proof, last_message) = proof(wire, shared, user, peer).await?;
+    let is_token = matches!(proof, Proof::Credentials(_));
+    let is_password = is_token || matches!(proof, Proof::Scram { .. });
+    let origin = Origin {
+        address: peer.to_owned(),
+        interface: Interface::Sql,
+    };
+    let api = shared.logins.log_in(origin, proof).await;
+    let api = api.map_err(|fault| match fault.code {
+        ErrorCode::Unauthenticated if is_password => SqlError::new(
+            state::INVALID_PASSWORD,
+            format!("password authentication failed for user \"{user}\""),
+        ),
+        _ => SqlError::from(fault),
+    })?;
+    if let Some(message) = last_message {
+        wire.feed(PgWireBackendMessage::Authentication(message)).await?;
+    }
+    let name = match is_token {
+        true => api.who_am_i().await.map_err(SqlError::from)?.name,
+        false => user.to_owned(),
+    };
+    Ok((name, api))
+}
+
+/// Obtains the client's proof, and the message that it gets only if the proof is accepted.
+async fn proof(
+    wire: &mut Wire,
+    shared: &ServerContext,
+    user: &str,
+    peer: &str,
+) -> Result<(Proof, Option<Authentication>), LoginError> {
+    // Clients send their default certificate even when they log in as somebody else.
+    if matches!(wire.client(), Identity::User(name) if name == user) {
+        return Ok((Proof::Connection(wire.client().clone()), None));
+    }
     let is_local = is_loopback(peer);
-    if is_local && shared.access.trusts_loopback {
-        return Ok(());
+    if is_local && shared.access.trusts_loopback && !shared.logins.requires_authentication() {
+        return Ok((Proof::Trusted, None));
     }
-    if !is_local && wire.identity().is_none() && !shared.access.allows_plaintext {
-        let error = refuse("connections from other machines must be encrypted");
-        return Err(error.hint(match shared.certificate {
-            Some(_) => "connect with sslmode=require, or better verify-full",
-            None => "start the coordinator with --sql-cert and --sql-key, or connect from its machine, for example through ssh",
-        }).into());
+    let is_private = is_local || wire.identity().is_some();
+    if !is_private && !shared.access.allows_plaintext {
+        return Err(unencrypted(shared, "connections from other machines").await.into());
     }
-    let credential = shared.verifiers.credential(user).await;
-    let Some(credential) = credential.map_err(SqlError::from)? else {
+    let credential = shared.logins.credential(user).await;
+    let credential = credential.map_err(SqlError::from)?;
+    if user == TOKEN_USER && !credential.as_ref().is_some_and(|it| it.exists) {
+        // The cluster has only a token's digest, so the client must send the token itself.
+        if !is_private {
+            return Err(unencrypted(shared, "logins with a token").await.into());
+        }
+        ask(wire, Authentication::CleartextPassword).await?;
+        let body = answer(wire).await?;
+        let token = String::from_utf8_lossy(body.strip_suffix(b"\0").unwrap_or(&body));
+        return Ok((Proof::Credentials(Credentials::Token(Secret::new(token))), None));
+    }
+    let Some(credential) = credential else {
         return Err(refuse("connections are refused: there are no users yet")
             .hint("make the first one with `holdfast user add NAME`; or start the coordinator with --sql-trust-loopback, to let in everybody who connects from its machine")
             .into());
     };
+    let verifier = credential.verifier.clone();
+    let last_message = scram(wire, shared, credential).await?;
+    let proof = Proof::Scram {
+        user: user.to_owned(),
+        matched: last_message.is_some().then_some(verifier),
+    };
+    Ok((proof, last_message))
+}
+
+async fn unencrypted(shared: &ServerContext, what: &str) -> SqlError {
+    refuse(&format!("{what} must be encrypted")).hint(match shared.identity().await {
+        Some(_) => "connect with sslmode=require, or better verify-full",
+        None => "start the coordinator with --sql-cert and --sql-key, or connect from its machine, for example through ssh",
+    })
+}
+
+/// Runs a SCRAM exchange. Returns the server's last message, or `None` for a wrong password.
+async fn scram(
+    wire: &mut Wire,
+    shared: &ServerContext,
+    credential: Credential,
+) -> Result<Option<Authentication>, LoginError> {
     let end_point = wire
         .identity()
         .and_then(|identity| identity.end_point.clone());
@@ -117,37 +172,18 @@ pub(super) async fn check(
         &message,
         &nonce,
     );
-    let exchange = match begun {
-        Ok(exchange) => exchange,
-        Err(refusal) => return Err(fail(shared, refusal, user, peer).await.into()),
+    let finished = match begun {
+        Ok(exchange) => {
+            let server_first = Bytes::copy_from_slice(exchange.server_first().as_bytes());
+            ask(wire, Authentication::SASLContinue(server_first)).await?;
+            exchange.finish(&answer(wire).await?)
+        }
+        Err(error) => Err(error),
     };
-    let server_first = Bytes::copy_from_slice(exchange.server_first().as_bytes());
-    ask(wire, Authentication::SASLContinue(server_first)).await?;
-    match exchange.finish(&answer(wire).await?) {
-        Ok(proof) => {
-            let proof = Authentication::SASLFinal(Bytes::from(proof));
-            let message = PgWireBackendMessage::Authentication(proof);
-            Ok(wire.feed(message).await?)
-        }
-        Err(refusal) => Err(fail(shared, refusal, user, peer).await.into()),
-    }
-}
-
-/// What the client is told after it has waited.
-async fn fail(shared: &ServerContext, refusal: ScramError, user: &str, peer: &str) -> SqlError {
-    match refusal {
-        ScramError::Broken(error) => error,
-        ScramError::WrongPassword => {
-            let failures = shared.failures.note();
-            // A name that nobody can have would only fill the log.
-            let name: String = user.chars().take(UserName::MAX_BYTES).collect();
-            tracing::warn!(%peer, user = ?name, failures, "a password for SQL is wrong, or there is no such user");
-            tokio::time::sleep(PENALTY).await;
-            SqlError::new(
-                state::INVALID_PASSWORD,
-                format!("password authentication failed for user \"{user}\""),
-            )
-        }
+    match finished {
+        Ok(signature) => Ok(Some(Authentication::SASLFinal(Bytes::from(signature)))),
+        Err(ScramError::WrongPassword) => Ok(None),
+        Err(ScramError::Broken(error)) => Err(error.into()),
     }
 }
 
@@ -164,7 +200,7 @@ async fn answer(wire: &mut Wire) -> Result<Bytes, LoginError> {
             body,
         )))) => Ok(body.freeze()),
         Some(Ok(_)) => {
-            Err(SqlError::new(state::PROTOCOL_VIOLATION, "expected SASL response").into())
+            Err(SqlError::new(state::PROTOCOL_VIOLATION, "expected a password or SASL response").into())
         }
         Some(Err(error)) => Err(error.into()),
         None => Err(LoginError::Lost),

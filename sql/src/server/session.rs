@@ -58,6 +58,7 @@ pub(super) struct ClientConnection {
     wire: Wire,
     shared: Arc<ServerContext>,
     session: exec::SqlSession,
+    executor: exec::Executor,
     registration: Registration,
     _permit: OwnedSemaphorePermit,
     /// Messages that were read while a statement ran.
@@ -74,6 +75,7 @@ impl ClientConnection {
             wire,
             shared,
             session: started.session,
+            executor: started.executor,
             registration: started.registration,
             _permit: started.permit,
             ahead: VecDeque::new(),
@@ -283,7 +285,7 @@ impl ClientConnection {
 
     fn columns(&self, statement: Option<&Statement>) -> Result<Option<Vec<Column>>, SqlError> {
         match statement {
-            Some(statement) => self.shared.executor.columns(&self.session, statement),
+            Some(statement) => self.executor.columns(&self.session, statement),
             None => Ok(None),
         }
     }
@@ -415,12 +417,12 @@ impl ClientConnection {
             wire,
             shared,
             session,
+            executor,
             ahead,
             ..
         } = self;
         let timeout = statement_timeout(session);
-        let running = shared
-            .executor
+        let running = executor
             .run(session, statement, parameters, &sender, &cancelled);
         let mut running = std::pin::pin!(running);
         let mut late = std::pin::pin!(after(timeout));

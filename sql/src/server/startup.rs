@@ -17,7 +17,7 @@ use super::login::{self, LoginError};
 use super::registry::{Registration, Registry};
 use super::wire::{ConnectionLost, Wire};
 use crate::error::{SqlError, state};
-use crate::exec::SqlSession;
+use crate::exec::{Executor, SqlSession};
 
 /// Requests for encryption on one connection: of the two kinds, the one declined and the other granted or declined.
 const MAX_REQUESTS: usize = 2;
@@ -25,6 +25,8 @@ const MAX_REQUESTS: usize = 2;
 /// A session that may begin.
 pub(super) struct NewSession {
     pub(super) session: SqlSession,
+    /// Runs statements with the rights of the session's caller.
+    pub(super) executor: Executor,
     pub(super) registration: Registration,
     /// One of the sessions that may be there at once.
     pub(super) permit: OwnedSemaphorePermit,
@@ -39,7 +41,7 @@ pub(super) async fn start(
     let startup = read(wire, shared).await?;
     wire.started();
     let admitted = admit(wire, &startup, shared, peer).await;
-    let (session, permit) = match admitted {
+    let (session, executor, permit) = match admitted {
         Ok(admitted) => admitted,
         Err(LoginError::Told(error)) => {
             wire.fatal(error).await;
@@ -52,6 +54,7 @@ pub(super) async fn start(
     let greeted = greet(wire, &startup, &session, &registration).await;
     greeted.ok().map(|()| NewSession {
         session,
+        executor,
         registration,
         permit,
     })
@@ -71,20 +74,19 @@ async fn read(wire: &mut Wire, shared: &ServerContext) -> Option<Startup> {
 /// Goes on until the client has said who it is.
 async fn hear(wire: &mut Wire, shared: &ServerContext) -> Result<Startup, LoginError> {
     for _ in 0..=MAX_REQUESTS {
-        let certificate = match wire.identity() {
-            None => shared.certificate.as_ref(),
+        let identity = match wire.identity() {
+            None => shared.identity().await,
             Some(_) => None,
         };
-        let message = match (wire.next().await.ok_or(LoginError::Lost)?, certificate) {
+        let message = match (wire.next().await.ok_or(LoginError::Lost)?, &identity) {
             (Ok(message), _) => message,
-            (Err(WireError::Handshake), Some(certificate)) => {
-                let identity = certificate.identity().await;
-                wire.encrypt_at_once(identity).await?;
+            (Err(WireError::Handshake), Some(identity)) => {
+                wire.encrypt_at_once(identity.clone()).await?;
                 continue;
             }
             (Err(error), _) => return Err(error.into()),
         };
-        let answer = match (message, certificate) {
+        let answer = match (message, identity) {
             (PgWireFrontendMessage::Startup(startup), _) => return Ok(startup),
             (PgWireFrontendMessage::CancelRequest(request), _) => {
                 let secret = request.secret_key.as_i32();
@@ -95,8 +97,7 @@ async fn hear(wire: &mut Wire, shared: &ServerContext) -> Result<Startup, LoginE
                 PgWireFrontendMessage::SslNegotiation(SslNegotiationMetaMessage::PostgresGss(_)),
                 _,
             ) => PgWireBackendMessage::GssEncResponse(GssEncResponse::Refuse),
-            (_, Some(certificate)) => {
-                let identity = certificate.identity().await;
+            (_, Some(identity)) => {
                 let accept = PgWireBackendMessage::SslResponse(SslResponse::Accept);
                 wire.feed(accept).await?;
                 wire.flush().await?;
@@ -116,7 +117,7 @@ async fn admit(
     startup: &Startup,
     shared: &Arc<ServerContext>,
     peer: &str,
-) -> Result<(SqlSession, OwnedSemaphorePermit), LoginError> {
+) -> Result<(SqlSession, Executor, OwnedSemaphorePermit), LoginError> {
     if startup.parameters.contains_key("replication") {
         return Err(SqlError::meaningless(
             "there is no replication here: this is a coordinator of backups",
@@ -131,7 +132,7 @@ async fn admit(
         )
         .into());
     }
-    login::check(wire, shared, user, peer).await?;
+    let (name, api) = login::check(wire, shared, user, peer).await?;
     let Ok(permit) = Arc::clone(&shared.sessions).try_acquire_owned() else {
         return Err(
             SqlError::new(state::TOO_MANY_CONNECTIONS, "too many sessions already")
@@ -143,7 +144,7 @@ async fn admit(
         .parameters
         .get("database")
         .map_or(user, String::as_str);
-    let mut session = SqlSession::new(user, database);
+    let mut session = SqlSession::new(&name, database);
     for (name, value) in &startup.parameters {
         match name.as_str() {
             "user" | "database" => {}
@@ -151,7 +152,7 @@ async fn admit(
             name => session.start_with(name, value),
         }
     }
-    Ok((session, permit))
+    Ok((session, Executor::new(api, shared.env.clone()), permit))
 }
 
 /// `-c name=value` and `--name=value`, as in PGOPTIONS.

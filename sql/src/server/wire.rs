@@ -32,6 +32,8 @@ pub(super) struct Wire {
     framed: Framed<Box<dyn Socket>, Codec>,
     /// What it is encrypted with.
     identity: Option<Identity>,
+    /// What the client proved in the TLS handshake.
+    client: holdfast_env::Identity,
 }
 
 /// The connection is of no use any more.
@@ -46,12 +48,18 @@ impl Wire {
         Self {
             framed: Framed::new(socket, Codec::default()),
             identity: None,
+            client: holdfast_env::Identity::Plaintext,
         }
     }
 
     /// What the connection is encrypted with; `None` if it is not.
     pub(super) fn identity(&self) -> Option<&Identity> {
         self.identity.as_ref()
+    }
+
+    /// What the client proved in the TLS handshake.
+    pub(super) fn client(&self) -> &holdfast_env::Identity {
+        &self.client
     }
 
     /// Encrypts the connection, after the client was told that it will be.
@@ -93,6 +101,7 @@ impl Wire {
             WireError::Io
         })?;
         let is_named = accepted.get_ref().1.alpn_protocol() == Some(PROTOCOL);
+        self.client = holdfast_node::client_identity(accepted.get_ref().1);
         let encrypted: Box<dyn Socket> = Box::new(accepted);
         self.framed = Framed::new(encrypted, Codec::default());
         self.identity = Some(identity);

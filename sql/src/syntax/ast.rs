@@ -1,5 +1,7 @@
 //! Statements.
 
+use holdfast_types::Role;
+
 use super::expression::{Expr, Query, Str};
 use super::options::Options;
 
@@ -76,6 +78,25 @@ pub(crate) enum Statement {
         if_exists: bool,
     },
     ShowUsers,
+    Grant(Grant),
+    Revoke(Grant),
+    ShowGrants {
+        /// `None`: the grants of every scope.
+        scope: Option<Scope>,
+        user: Option<String>,
+    },
+    CreateToken(CreateToken),
+    DropToken {
+        name: String,
+        if_exists: bool,
+    },
+    ShowTokens,
+    AllowStore(AllowedStore),
+    DisallowStore(AllowedStore),
+    ShowAllowedStores,
+    ShowAuditLog {
+        limit: Option<Expr>,
+    },
     Set {
         variable: String,
         value: String,
@@ -405,4 +426,37 @@ pub(crate) struct User {
     /// Of CREATE.
     pub(crate) if_not_exists: bool,
     pub(crate) password: Option<Str>,
+}
+
+/// The source that a role applies to. `None` is the whole cluster.
+pub(crate) type Scope = Option<String>;
+
+/// The operands of GRANT and REVOKE.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Grant {
+    pub(crate) rights: Vec<Right>,
+    pub(crate) scope: Scope,
+    pub(crate) users: Vec<String>,
+}
+
+/// A role, as the statement spelled it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Right {
+    pub(crate) role: Role,
+    /// The privilege of CockroachDB that stands for the role, such as `BACKUP`.
+    pub(crate) privilege: Option<&'static str>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct CreateToken {
+    pub(crate) name: String,
+    pub(crate) roles: Vec<Role>,
+    pub(crate) scope: Scope,
+    pub(crate) lifetime: Option<Str>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AllowedStore {
+    pub(crate) prefix: Str,
+    pub(crate) scope: Scope,
 }

@@ -2,6 +2,7 @@
 //!
 //! Whatever is asked for at a token and not found there is remembered, so that an error can say what was expected, and which word was probably meant.
 
+mod access;
 mod backups;
 mod expressions;
 mod jobs;
@@ -108,6 +109,10 @@ impl<'a> Parser<'a> {
                 () if parser.word("CHECK") => parser.check(),
                 () if parser.word("COMPACT") => parser.compact(),
                 () if parser.word("EXECUTE") => parser.execute_schedules(),
+                () if parser.word("GRANT") => parser.grant("TO").map(Statement::Grant),
+                () if parser.word("REVOKE") => parser.grant("FROM").map(Statement::Revoke),
+                () if parser.word("ALLOW") => parser.allowed_store().map(Statement::AllowStore),
+                () if parser.word("DISALLOW") => parser.allowed_store().map(Statement::DisallowStore),
                 () => match parser.session_statement()? {
                     Some(statement) => Ok(statement),
                     None if parser.starts_query() => parser.query().map(Statement::Query),

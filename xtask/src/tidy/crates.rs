@@ -74,7 +74,7 @@ const MAY: [(&str, &[&str]); 25] = [
     ),
     ("sim", &["*"]),
     ("tests", &["*"]),
-    ("sql", &["client", "env", "proto", "types"]),
+    ("sql", &["client", "env", "node", "proto", "types"]),
     ("metrics", &["client", "env", "types"]),
     ("console", &["client", "types"]),
 ];

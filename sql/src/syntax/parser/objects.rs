@@ -23,6 +23,7 @@ impl Parser<'_> {
                 }))
             }
             () if self.word("SOURCE") => self.create_source(),
+            () if self.word("TOKEN") => self.create_token(),
             () if self.word("USER") || self.word("ROLE") => {
                 let if_not_exists = self.phrase("IF", "NOT EXISTS")?;
                 let name = self.name("the name of a user")?;
@@ -171,6 +172,11 @@ impl Parser<'_> {
                 let name = self.name("the name of a user")?;
                 Ok(Statement::DropUser { name, if_exists })
             }
+            () if self.word("TOKEN") => {
+                let if_exists = self.phrase("IF", "EXISTS")?;
+                let name = self.name("the name of a token")?;
+                Ok(Statement::DropToken { name, if_exists })
+            }
             () if self.word("HOLD") => {
                 let hold = self.operand()?;
                 let force = self.word("FORCE");
@@ -230,7 +236,10 @@ impl Parser<'_> {
                 return Ok(statement);
             }
         }
-        self.show_variable()
+        match self.show_access()? {
+            Some(statement) => Ok(statement),
+            None => self.show_variable(),
+        }
     }
 
     fn show_create(&mut self) -> ParseResult<Statement> {

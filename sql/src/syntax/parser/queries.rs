@@ -273,6 +273,10 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
             | Statement::ShowCoordinators
             | Statement::ShowClusterSettings(_)
             | Statement::ShowUsers
+            | Statement::ShowGrants { .. }
+            | Statement::ShowTokens
+            | Statement::ShowAllowedStores
+            | Statement::ShowAuditLog { .. }
     );
     (!looks).then(|| SqlError::syntax("rows are read from a SHOW statement, and this is none"))
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::Printer;
-use crate::syntax::ast::{ScheduleState, Statement};
+use crate::syntax::ast::{AllowedStore, Grant, ScheduleState, Scope, Statement};
 use crate::syntax::expression::{Query, Str};
 
 impl Printer<'_, '_> {
@@ -38,6 +38,29 @@ impl Printer<'_, '_> {
             }
             None => Ok(()),
         }
+    }
+
+    fn scope(&mut self, scope: &Scope) -> fmt::Result {
+        match scope {
+            Some(source) => self.with_name(" ON SOURCE", source),
+            None => self.put(" ON CLUSTER"),
+        }
+    }
+
+    fn grant(&mut self, verb: &str, grant: &Grant, preposition: &str) -> fmt::Result {
+        write!(self.out, "{verb} ")?;
+        self.list(&grant.rights, |printer, right| {
+            printer.put(right.privilege.unwrap_or(right.role.as_str()))
+        })?;
+        self.scope(&grant.scope)?;
+        write!(self.out, " {preposition} ")?;
+        self.list(&grant.users, |printer, user| printer.name(user))
+    }
+
+    fn allowed_store(&mut self, verb: &str, store: &AllowedStore) -> fmt::Result {
+        write!(self.out, "{verb} STORE ")?;
+        self.redacted(&store.prefix)?;
+        self.scope(&store.scope)
     }
 
     pub(super) fn statement(&mut self, statement: &Statement) -> fmt::Result {
@@ -235,6 +258,33 @@ impl Printer<'_, '_> {
                 false => self.with_name("DROP USER", name),
             },
             Statement::ShowUsers => self.put("SHOW USERS"),
+            Statement::Grant(grant) => self.grant("GRANT", grant, "TO"),
+            Statement::Revoke(grant) => self.grant("REVOKE", grant, "FROM"),
+            Statement::ShowGrants { scope, user } => {
+                self.put("SHOW GRANTS")?;
+                scope.iter().try_for_each(|scope| self.scope(scope))?;
+                user.iter().try_for_each(|user| self.with_name(" FOR", user))
+            }
+            Statement::CreateToken(token) => {
+                self.with_name("CREATE TOKEN", &token.name)?;
+                self.put(" WITH ROLE ")?;
+                self.list(&token.roles, |printer, role| printer.put(role.as_str()))?;
+                self.scope(&token.scope)?;
+                (token.lifetime.iter()).try_for_each(|age| self.with_text(" EXPIRES IN", age))
+            }
+            Statement::DropToken { name, if_exists } => match if_exists {
+                true => self.with_name("DROP TOKEN IF EXISTS", name),
+                false => self.with_name("DROP TOKEN", name),
+            },
+            Statement::ShowTokens => self.put("SHOW TOKENS"),
+            Statement::AllowStore(store) => self.allowed_store("ALLOW", store),
+            Statement::DisallowStore(store) => self.allowed_store("DISALLOW", store),
+            Statement::ShowAllowedStores => self.put("SHOW ALLOWED STORES"),
+            Statement::ShowAuditLog { limit: None } => self.put("SHOW AUDIT LOG"),
+            Statement::ShowAuditLog { limit: Some(limit) } => {
+                self.put("SHOW AUDIT LOG LIMIT ")?;
+                self.operand(limit)
+            }
             Statement::Set { variable, value } => {
                 self.put("SET ")?;
                 self.dotted(variable)?;
