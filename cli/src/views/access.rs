@@ -1,0 +1,131 @@
+//! Callers, roles, tokens, allowed stores and the audit log, as text.
+
+use holdfast_client::{describe_role, v1};
+
+use super::{nonzero, sheet};
+use crate::output::Table;
+
+fn roles_text(roles: &[v1::RoleGrant]) -> String {
+    let roles = roles.iter().map(|it| describe_role(&it.role, &it.source));
+    roles.collect::<Vec<_>>().join(", ")
+}
+
+fn or(text: &str, otherwise: &str) -> String {
+    if text.is_empty() { otherwise } else { text }.to_owned()
+}
+
+fn table_or(table: &Table, otherwise: &str) -> String {
+    match table.is_empty() {
+        true => otherwise.to_owned(),
+        false => table.to_string(),
+    }
+}
+
+fn required(is_required: bool) -> String {
+    if is_required { "required" } else { "not required" }.to_owned()
+}
+
+pub(crate) fn caller_text(caller: &v1::Caller, coordinators: &[String]) -> String {
+    sheet([
+        ("name", or(&caller.name, "anonymous")),
+        ("credentials", caller.method.clone()),
+        ("expires", caller.expires.clone()),
+        ("roles", or(&roles_text(&caller.roles), "none")),
+        ("coordinators", coordinators.join(", ")),
+        ("authentication", required(caller.authentication_required)),
+    ])
+}
+
+pub(crate) fn tokens_text(tokens: &[v1::Token]) -> String {
+    let mut table = Table::new(&["token", "roles", "created by", "expires", "last used"]);
+    for token in tokens {
+        let state = if token.expired { " (expired)" } else { "" };
+        table.row([
+            token.name.clone(),
+            or(&roles_text(&token.roles), &format!("those of {}", token.user)),
+            token.created_by.clone(),
+            format!("{}{state}", token.expires),
+            or(&token.last_used, "never"),
+        ]);
+    }
+    table_or(&table, "there are no tokens")
+}
+
+pub(crate) fn grants_text(grants: &[v1::UserGrant]) -> String {
+    let mut table = Table::new(&["user", "role", "source"]);
+    for grant in grants {
+        table.row([grant.user.clone(), grant.role.clone(), or(&grant.source, "(all)")]);
+    }
+    table_or(&table, "no roles are granted")
+}
+
+pub(crate) fn allowed_stores_text(stores: &[v1::AllowedStore]) -> String {
+    let mut table = Table::new(&["prefix", "source"]);
+    for store in stores {
+        table.row([store.prefix.clone(), or(&store.source, "(all)")]);
+    }
+    table_or(&table, "no stores are allowed: only admins can name one")
+}
+
+pub(crate) fn audit_text(entries: &[v1::AuditEntry]) -> String {
+    let mut table = Table::new(&["time", "caller", "from", "action", "result", "job", "detail"]);
+    for entry in entries {
+        let texts = [&entry.detail, &entry.error].into_iter();
+        let texts: Vec<&str> = texts.map(String::as_str).filter(|it| !it.is_empty()).collect();
+        table.row([
+            entry.time.clone(),
+            entry.user.clone(),
+            format!("{} ({})", entry.address, entry.interface),
+            entry.action.clone(),
+            match entry.count {
+                0 | 1 => entry.result.clone(),
+                count => format!("{} ({count} times)", entry.result),
+            },
+            nonzero(entry.job),
+            // Callers wrote parts of it. They must not forge lines or control the terminal.
+            texts.join(": ").replace(char::is_control, " "),
+        ]);
+    }
+    table_or(&table, "there are no such entries")
+}
+
+pub(crate) fn security_text(status: &v1::SecurityStatusResponse) -> String {
+    let header = ["coordinator", "address", "authentication", "open", "accepts plaintext"];
+    let mut coordinators = Table::new(&header);
+    for node in &status.coordinators {
+        let known = |text: String| if node.unknown { "unknown".to_owned() } else { text };
+        let flag = |is_set: bool| known(if is_set { "yes" } else { "no" }.to_owned());
+        coordinators.row([
+            node.node.to_string(),
+            node.address.clone(),
+            known(required(node.authentication_required)),
+            flag(node.open),
+            flag(node.accepts_plaintext),
+        ]);
+    }
+    let header = ["without credentials", "over", "coordinator", "calls", "last action", "last seen"];
+    let mut clients = Table::new(&header);
+    for client in &status.anonymous_clients {
+        clients.row([
+            client.address.clone(),
+            client.interface.clone(),
+            client.node.to_string(),
+            client.calls.to_string(),
+            client.last_action.clone(),
+            client.last_seen.clone(),
+        ]);
+    }
+    let head = sheet([
+        ("authentication", required(status.authentication_required)),
+        ("users without roles", status.users_without_roles.join(", ")),
+    ]);
+    let clients = table_or(&clients, "no client has come without credentials");
+    let mut text = format!("{head}\n{coordinators}\n\n{clients}\n");
+    if !status.authentication_required {
+        text.push_str(
+            "\nOnce every client has credentials and every user a role, require authentication:\n  \
+             holdfast --key-file FILE setting set require_authentication 1",
+        );
+    }
+    text
+}
