@@ -1,6 +1,7 @@
 //! The command line.
 
 mod backups;
+mod cert;
 mod collection;
 mod config;
 mod connection;
@@ -18,6 +19,7 @@ mod words;
 pub(crate) use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs,
 };
+pub(crate) use cert::{CertCommand, IssueArgs};
 pub(crate) use collection::CollectionArg;
 pub(crate) use config::ConfigCommand;
 pub(crate) use connection::{ConnectionArgs, ConnectionCommand};
@@ -29,7 +31,7 @@ pub(crate) use jobs::{
 pub(crate) use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
 pub(crate) use member::{MemberAddress, ONLY_MEMBER, RawAddress};
 pub(crate) use node::{
-    BenchCommand, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberCommand,
+    BenchCommand, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand,
     MvccCommand, MvccMember, NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs,
     WorkerCommand,
 };
@@ -112,6 +114,9 @@ pub(crate) enum Command {
     Config(ConfigCommand),
     /// Give new coordinators their identity, or make a cluster key
     Init(InitArgs),
+    /// Create and list certificates
+    #[command(subcommand, alias = "certs", after_help = help::CERT)]
+    Cert(CertCommand),
     /// Show the cluster, and until when each source is protected
     Status,
     /// Show what needs a person, and what helps
@@ -232,6 +237,9 @@ mod tests {
             "holdfast user list --json",
             "holdfast sql --source bank -e SHOW",
             "holdfast init --key-file k",
+            "holdfast start --single --data-dir d --secure --certs-dir c",
+            "holdfast mvcc serve --data-dir d --key-file k --certs-dir c",
+            "holdfast bench tls --size-mib 8 --spans 100 --rounds 1",
             "holdfast status --json",
             "holdfast health --json --max-age 36h",
             "holdfast health --nagios",

@@ -4,6 +4,7 @@ mod about;
 mod backup;
 mod backups;
 mod bench;
+mod cert;
 mod cluster;
 mod config;
 mod connection;
@@ -37,6 +38,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Start(arguments) => start::run(context, arguments).await,
         Command::Config(command) => config::run(context, command),
         Command::Init(arguments) => cluster::init(context, arguments).await,
+        Command::Cert(command) => cert::run(context, command),
         Command::Status => cluster::status(context).await,
         Command::Health(arguments) => health::run(context, arguments).await,
         Command::Source(command) => source::run(context, command).await,

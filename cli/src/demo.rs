@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 pub(crate) use child_node::ChildNode;
 use report::DemoReport;
+pub(crate) use thread_node::{Start, ThreadNode};
 
 pub(crate) async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, Fault> {
     // What a node says while it is being killed would drown the story; HOLDFAST_LOG brings it back.

@@ -1,6 +1,7 @@
 //! What a command needs of a cluster, in this process and for as long as the command. It is the same code that a cluster
-//! runs, with one coordinator and one worker on loopback, so that there is no second, less tested way to back up and restore.
+//! runs, with one coordinator and one worker, so that there is no second, less tested way to back up and restore.
 
+mod pipes;
 mod state;
 
 pub(crate) use state::StateDirectory;
@@ -15,7 +16,9 @@ use std::time::Duration;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{WaitCondition, follow, report, state_of};
-use crate::roles::{self, CoordinatorRole, RunningCoordinator, RunningWorker, WorkerRole};
+use crate::roles::{
+    self, CoordinatorRole, RunningCoordinator, RunningWorker, Security, WorkerRole,
+};
 
 /// What the source of a local job is called, where no server gives it a name.
 pub(crate) const LOCAL_SOURCE: &str = "local";
@@ -66,14 +69,16 @@ impl Nodes {
     ) -> Result<Self, Fault> {
         let key_file = directory.path(KEY_FILE);
         roles::make_key(env, &key_file).await?;
+        let env = &pipes::with_pipes(env);
         let coordinator = roles::start_coordinator(
             env,
             CoordinatorRole {
                 node: 1,
-                listen: "127.0.0.1:0".to_owned(),
+                listen: pipes::ADDRESS.to_owned(),
                 advertise: None,
                 data_dir: directory.path(STATE),
                 key_file: key_file.clone(),
+                security: Security::default(),
                 stores: StoreOptions::default(),
                 alone: true,
                 for_good: true,
@@ -90,6 +95,7 @@ impl Nodes {
                 slots,
                 coordinators: vec![coordinator.address.clone()],
                 key_file,
+                security: Security::default(),
                 stores: StoreOptions::default(),
                 work_dir: Some(directory.path("work")),
                 pg_tools,
@@ -138,9 +144,14 @@ impl LocalCluster {
         self.api.as_ref()
     }
 
+    /// The file of its cluster key.
+    pub(crate) fn key_file(&self) -> String {
+        self.directory.path(KEY_FILE)
+    }
+
     /// What tells its slots and publications on a server from those of other clusters.
     pub(crate) async fn tag(&self, env: &Env) -> Result<String, Fault> {
-        let key = roles::read_key(env, &self.directory.path(KEY_FILE)).await?;
+        let key = roles::read_key(env, &self.key_file()).await?;
         Ok(key.tag())
     }
 

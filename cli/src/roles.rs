@@ -1,8 +1,10 @@
 //! Starting the roles of a process. Front-end commands see only `ControlApi`; this is where the binary is wired together.
 
+mod security;
 mod signals;
 mod sources;
 
+pub(crate) use security::{Security, keyed_net};
 pub(crate) use signals::interrupted;
 
 use holdfast_client::{ControlApi, Verifiers};
@@ -10,10 +12,10 @@ use holdfast_collection::{StoreOptions, SystemStores};
 use holdfast_coordinator::{
     Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
 };
-use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_env::Env;
 use holdfast_metrics::MetricsServer;
 use holdfast_mvcc::{MvccStore, ServeHandle, serve};
-use holdfast_node::{ClusterKey, Tls};
+use holdfast_node::ClusterKey;
 use holdfast_sql::{SqlOptions, SqlServer};
 use holdfast_types::{ErrorCode, Fault, Locality, Millis, NodeId, WorkerId};
 use holdfast_worker::{Worker, WorkerConfig, WorkerHandle};
@@ -53,6 +55,7 @@ pub(crate) struct CoordinatorRole {
     pub(crate) advertise: Option<String>,
     pub(crate) data_dir: String,
     pub(crate) key_file: String,
+    pub(crate) security: Security,
     /// What it allows stores.
     pub(crate) stores: StoreOptions,
     /// A cluster of one, which initialises itself.
@@ -69,6 +72,7 @@ pub(crate) struct WorkerRole {
     pub(crate) slots: u32,
     pub(crate) coordinators: Vec<String>,
     pub(crate) key_file: String,
+    pub(crate) security: Security,
     /// What it allows stores.
     pub(crate) stores: StoreOptions,
     /// What does not fit into memory goes here; below the system's temporary directory if `None`.
@@ -82,6 +86,9 @@ pub(crate) struct WorkerRole {
 pub(crate) struct MemberRole {
     pub(crate) directory: String,
     pub(crate) listen: String,
+    /// Without a key, the member has no TLS.
+    pub(crate) key_file: Option<String>,
+    pub(crate) security: Security,
     /// How long history is kept; the store's own setting if `None`.
     pub(crate) time_to_live: Option<Millis>,
 }
@@ -180,21 +187,18 @@ pub(crate) async fn start_coordinator(
     role: CoordinatorRole,
 ) -> Result<RunningCoordinator, Fault> {
     let key = read_key(env, &role.key_file).await?;
-    let mut raft = RaftConfig::new(
-        NodeId(role.node),
-        role.data_dir,
-        role.advertise.unwrap_or_default(),
-    );
+    let advertise = role.advertise.unwrap_or_default();
+    let tls = (role.security.tls(env, &key, &[&role.listen, &advertise])).await?;
+    let mut raft = RaftConfig::new(NodeId(role.node), role.data_dir, advertise);
     if role.for_good {
         raft.election_min = ALONE;
         raft.election_max = 2 * ALONE;
         raft.heartbeat = ALONE / 2;
         raft.disk_reserve = RESERVE_ALONE;
     }
-    let tls = Tls::of_key(env, &key);
     let mut config = CoordinatorConfig::new(raft, role.listen, key);
     if !role.for_good {
-        config.plaintext = PlaintextPolicy::allowed();
+        config.plaintext = role.security.plaintext();
     }
     if role.alone {
         config.bootstrap = Bootstrap::Init(Vec::new());
@@ -234,9 +238,8 @@ pub(crate) async fn start_metrics(
 pub(crate) async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, Fault> {
     let key = read_key(env, &role.key_file).await?;
     let work_dir = role.work_dir.unwrap_or_else(|| temporary(&key, &role.id));
-    let tls = Tls::of_key(env, &key);
-    // Members that were started without a key file have no TLS.
-    let members = tls.net(PlaintextPolicy::allowed());
+    let tls = role.security.tls(env, &key, &[]).await?;
+    let members = role.security.member_net(&tls);
     let sources = Arc::new(Sources::new(
         env,
         members,
@@ -247,7 +250,7 @@ pub(crate) async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningW
     let mut config = WorkerConfig::new(role.id, role.coordinators, key);
     config.locality = role.locality;
     config.slots = role.slots;
-    config.plaintext = PlaintextPolicy::allowed();
+    config.plaintext = role.security.plaintext();
     let stores = Arc::new(SystemStores::with_options(env, role.stores));
     let env = tls.env(config.plaintext.clone());
     Worker::start(config, env, sources, stores).map(RunningWorker)
@@ -270,6 +273,16 @@ impl RunningMember {
         self.0.address().to_owned()
     }
 
+    /// Warns if other machines reach it, for a member that serves clients without the key.
+    pub(crate) fn warn_if_exposed(&self, output: Output, flag: &str) {
+        let address = self.0.address();
+        if !security::is_loopback(address) {
+            output.warning(&format!(
+                "everybody who reaches {address} can read and change this member: start it with {flag}"
+            ));
+        }
+    }
+
     /// Ends it in order.
     pub(crate) async fn shutdown(self) {
         self.0.shutdown().await;
@@ -278,6 +291,13 @@ impl RunningMember {
 
 /// Serves a member of the embedded store.
 pub(crate) async fn start_member(env: &Env, role: MemberRole) -> Result<RunningMember, Fault> {
+    let plaintext = role.security.plaintext();
+    let mut serving = env.clone();
+    if let Some(path) = &role.key_file {
+        let key = read_key(env, path).await?;
+        let tls = role.security.tls(env, &key, &[&role.listen]).await?;
+        serving = tls.env(plaintext.clone());
+    }
     let store = MvccStore::open(
         env.clone(),
         &role.directory,
@@ -287,9 +307,8 @@ pub(crate) async fn start_member(env: &Env, role: MemberRole) -> Result<RunningM
     if let Some(ttl) = role.time_to_live {
         store.set_time_to_live(ttl).await?;
     }
-    serve(env, &role.listen, store, PlaintextPolicy::allowed())
-        .await
-        .map(RunningMember)
+    let served = serve(&serving, &role.listen, store, plaintext).await?;
+    Ok(RunningMember(served))
 }
 
 #[cfg(test)]

@@ -119,7 +119,7 @@ fn serve(
         .max_concurrent_streams(MAX_STREAMS)
         .http2_max_header_list_size(MAX_HEADERS)
         .add_service(nodes.guard(core.replica.node().service()))
-        .add_service(nodes.guard(WorkerLinkService::new(Arc::clone(core)).into_server()))
+        .add_service(WorkerLinkService::new(Arc::clone(core), nodes).into_server())
         .add_service(control.into_server())
         .add_service(health);
     let reflection = tonic_reflection::server::Builder::configure()

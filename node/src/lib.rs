@@ -10,4 +10,6 @@ pub use cluster_key::ClusterKey;
 pub use logging::{LogFormat, init_logging};
 pub use password::verifier_of;
 pub use supervisor::{Backoff, Busy, Supervised, supervise};
-pub use tls::{NODE_USER, Tls, TlsOptions};
+pub use tls::{
+    CertificateInfo, NODE_USER, NewCertificate, OwnAuthority, Tls, TlsOptions, authority_of,
+};

@@ -7,12 +7,18 @@
 mod authority;
 mod errors;
 mod files;
+mod info;
 mod net;
+mod own;
 mod settings;
 mod socket;
 
 #[cfg(test)]
 mod tests;
+
+pub use authority::authority_of;
+pub use info::CertificateInfo;
+pub use own::{NewCertificate, OwnAuthority};
 
 use holdfast_env::{Env, Net, PlaintextPolicy};
 use holdfast_types::{Fault, Timestamp};
@@ -31,6 +37,8 @@ pub const NODE_USER: &str = "node";
 
 /// The time between two checks for changed files.
 const RELOAD_EVERY: Duration = Duration::from_secs(2);
+/// The time between two warnings that a certificate expires.
+const WARN_EVERY: Duration = Duration::from_secs(60 * 60);
 /// The age, in milliseconds, at which a process replaces the certificate that it issued itself.
 const RENEW_AFTER: u64 = 60 * 60 * 1000;
 
@@ -123,6 +131,15 @@ impl Tls {
         Arc::new(TlsNet::new(self.clone(), plaintext))
     }
 
+    /// Returns a network for reaching `mvcc` members that may lack this process's key.
+    ///
+    /// It continues without TLS if a member has none, or has the key of another cluster. Such a
+    /// member decides itself whether it serves clients without a certificate.
+    #[must_use]
+    pub fn lenient_net(&self) -> Arc<dyn Net> {
+        Arc::new(TlsNet::lenient(self.clone()))
+    }
+
     /// Returns the environment with [`Tls::net`] as its network.
     #[must_use]
     pub fn env(&self, plaintext: PlaintextPolicy) -> Env {
@@ -196,7 +213,7 @@ fn key_checks(options: &TlsOptions) -> Vec<Vec<u8>> {
 /// Reloads the files until the process has no more use for them. While they are unusable, for
 /// example halfway through a copy, the previous certificates stay in use.
 async fn reload_files(shared: Weak<Shared>) {
-    let mut last_error = None;
+    let (mut last_error, mut next_warning) = (None, Duration::ZERO);
     loop {
         tokio::time::sleep(RELOAD_EVERY).await;
         let Some(shared) = shared.upgrade() else {
@@ -209,6 +226,11 @@ async fn reload_files(shared: Weak<Shared>) {
                 tracing::warn!(%fault, "cannot reload the certificates; the previous ones stay in use");
             }
             _ => {}
+        }
+        let clock = &shared.env.clock;
+        if reloaded == Ok(true) || clock.monotonic() >= next_warning {
+            shared.lock().files.warn_of_expiry(clock.now());
+            next_warning = clock.monotonic() + WARN_EVERY;
         }
         last_error = reloaded.err();
     }

@@ -49,16 +49,17 @@ impl NodesOnly {
     pub fn guard<S>(&self, service: S) -> InterceptedService<S, Self> {
         InterceptedService::new(service, self.clone())
     }
-}
 
-impl Interceptor for NodesOnly {
-    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        let peer = Peer::of(&request);
+    /// Checks that the peer is a process of the cluster, and logs a refusal.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Unauthenticated`], with the way out.
+    pub fn check(&self, peer: &Peer) -> Result<(), Fault> {
         let fault = match peer.identity.get() {
-            Identity::Node => return Ok(request),
-            Identity::Plaintext if self.plaintext.is_allowed() => return Ok(request),
+            Identity::Node => return Ok(()),
+            Identity::Plaintext if self.plaintext.is_allowed() => return Ok(()),
             Identity::Plaintext => Fault::new(ErrorCode::Unauthenticated, "this service needs TLS")
-                .hint("use a release after 0.1.0, with the cluster key (--key-file)"),
+                .hint("use this cluster's key (--key-file), and a release after 0.1.0"),
             Identity::Anonymous | Identity::User(_) => Fault::new(
                 ErrorCode::Unauthenticated,
                 "this service is only for the processes of the cluster",
@@ -66,8 +67,16 @@ impl Interceptor for NodesOnly {
             .hint("use the cluster key (--key-file)"),
         };
         if let Some(times) = self.refusals.count(self.clock.monotonic()) {
-            tracing::warn!(peer = %peer.address, %fault, hint = fault.hint, times, "refused a call");
+            tracing::warn!(peer = %peer.address, %fault, times, "refused a call");
         }
-        Err(fault_to_status(&fault))
+        Err(fault)
+    }
+}
+
+impl Interceptor for NodesOnly {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        let checked = self.check(&Peer::of(&request));
+        checked.map_err(|fault| fault_to_status(&fault))?;
+        Ok(request)
     }
 }

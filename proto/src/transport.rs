@@ -5,7 +5,7 @@ use holdfast_env::{Connection, Listener, Net, Socket};
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -22,6 +22,8 @@ const MAX_CONNECTIONS: usize = 8192;
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of the preface.
 const PREFACE_LENGTH: usize = 24;
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
 /// Between looks whether a connection has ended, and after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -79,7 +81,7 @@ pub fn channel(
                         identity: connection.identity,
                     },
                     preface: None,
-                    _open: None,
+                    open: None,
                 }))
             }
         })),
@@ -90,7 +92,7 @@ pub fn channel(
 /// good. The number of open connections is bounded, and one that does not begin to speak HTTP/2 is ended.
 pub fn incoming(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<IncomingSocket>> {
     // Every open connection has a clone.
-    let open = Arc::new(());
+    let open = Arc::new(Once::new());
     futures::stream::unfold((listener, open), |(mut listener, open)| async move {
         while Arc::strong_count(&open) > MAX_CONNECTIONS.min(listener.most_connections()) {
             tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -106,7 +108,7 @@ pub fn incoming(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<In
                 missing: PREFACE_LENGTH,
                 until: Box::pin(tokio::time::sleep(PREFACE_TIMEOUT)),
             }),
-            _open: Some(Arc::clone(&open)),
+            open: Some(Arc::clone(&open)),
         };
         Some((Ok(socket), (listener, open)))
     })
@@ -136,8 +138,8 @@ pub struct IncomingSocket {
     peer: Peer,
     /// On a server, until the client has introduced itself.
     preface: Option<Preface>,
-    /// On a server: counts among the open connections.
-    _open: Option<Arc<()>>,
+    /// On a server: counts among the open connections. They share one warning about TLS.
+    open: Option<Arc<Once>>,
 }
 
 impl std::fmt::Debug for IncomingSocket {
@@ -163,9 +165,22 @@ impl AsyncRead for IncomingSocket {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.socket).poll_read(context, buffer);
-        let Some(preface) = &mut self.preface else {
+        let this = &mut *self;
+        let Some(preface) = &mut this.preface else {
             return polled;
         };
+        if preface.missing == PREFACE_LENGTH
+            && buffer.filled().get(before) == Some(&TLS_HANDSHAKE)
+            && let Some(warning) = &this.open
+        {
+            // Once only: workers try TLS on every connection before they do without.
+            warning.call_once(|| {
+                tracing::warn!(
+                    peer = this.peer.address,
+                    "a client asked for TLS, which needs the cluster key: start with --key-file"
+                );
+            });
+        }
         let read = buffer.filled().len().saturating_sub(before);
         preface.missing = preface.missing.saturating_sub(read);
         if preface.missing == 0 {

@@ -2,10 +2,12 @@
 
 use futures::StreamExt;
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
-use holdfast_env::Env;
+use holdfast_env::{Env, Net, PlaintextPolicy};
+use holdfast_node::{ClusterKey, Tls};
 use holdfast_test_ports::free_port;
 use holdfast_types::Fault;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -133,6 +135,17 @@ impl Cluster {
     #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()
+    }
+
+    /// The network of a process that has the cluster's key.
+    ///
+    /// # Panics
+    /// The key file is gone.
+    #[must_use]
+    pub fn node_net(&self) -> Arc<dyn Net> {
+        let env = Env::system();
+        let key = ClusterKey::read(env.disk.as_ref(), &self.path("cluster.key"));
+        Tls::of_key(&env, &key.expect("the key")).net(PlaintextPolicy::refused())
     }
 
     /// Starts another coordinator process; it waits until it is initialised or added.

@@ -1,7 +1,7 @@
 //! Full disks, damaged files, hostile clients: a fault is named, stays where it is, and passes when its cause does.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_env::Env;
+use holdfast_env::{Env, Net};
 use holdfast_proto::v1::control_client::ControlClient;
 use holdfast_proto::v1::mvcc_member_client::MvccMemberClient;
 use holdfast_proto::v1::worker_link_client::WorkerLinkClient;
@@ -13,6 +13,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
@@ -201,11 +202,15 @@ const HOSTILE_MEMORY: usize = 128 * MIB;
 const DESCRIPTORS: usize = 256;
 
 fn connect(address: &str) -> Channel {
+    connect_over(Env::system().net, address)
+}
+
+fn connect_over(net: Arc<dyn Net>, address: &str) -> Channel {
     let options = ChannelOptions {
         call_timeout: None,
         ..ChannelOptions::default()
     };
-    channel(Env::system().net, address, options).expect("an address")
+    channel(net, address, options).expect("an address")
 }
 
 /// Sends bytes that are no HTTP/2, or a bad one; the server ends the connection.
@@ -243,7 +248,7 @@ fn send_garbage(address: &str) {
 }
 
 /// A worker that says hello and then reports without end about leases that it does not have, and one that never says hello.
-async fn stream_without_end(address: &str) {
+async fn stream_without_end(cluster: &Cluster, address: &str) {
     let hello = v1::WorkerMessage {
         body: Some(v1::worker_message::Body::Hello(v1::Hello {
             worker: "stranger".to_owned(),
@@ -270,7 +275,7 @@ async fn stream_without_end(address: &str) {
     };
     let messages =
         futures::stream::iter(std::iter::once(hello).chain(std::iter::repeat_n(report, 2_000)));
-    let mut client = WorkerLinkClient::new(connect(address));
+    let mut client = WorkerLinkClient::new(connect_over(cluster.node_net(), address));
     let answers = client.session(messages).await;
     let mut answers = answers.expect("a stream").into_inner();
     // Answers are not read, so that they pile up on the other side.
@@ -278,7 +283,7 @@ async fn stream_without_end(address: &str) {
     let first = answers.message().await;
     assert!(first.is_ok_and(|it| it.is_some()), "a welcome");
 
-    let mut client = WorkerLinkClient::new(connect(address));
+    let mut client = WorkerLinkClient::new(connect_over(cluster.node_net(), address));
     let silence = futures::stream::pending::<v1::WorkerMessage>();
     let answers = client.session(silence).await;
     let mut answers = answers.expect("a stream").into_inner();
@@ -327,7 +332,7 @@ async fn hostile_clients_cost_little_and_disturb_nobody() {
     grown("garbage");
     send_huge_messages(&coordinator, &member).await;
     grown("huge messages");
-    stream_without_end(&coordinator).await;
+    stream_without_end(&cluster, &coordinator).await;
     grown("streams without end");
 
     // More connections than there are file descriptors, which say nothing, or begin to and stop.

@@ -4,6 +4,9 @@
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
 use holdfast_env::Env;
 use holdfast_postgres_testing::{Options, Server};
+use holdfast_proto::v1::raft_transport_client::RaftTransportClient;
+use holdfast_proto::v1::worker_link_client::WorkerLinkClient;
+use holdfast_proto::{ChannelOptions, channel};
 use holdfast_tests::{
     Cluster, Pgbench, Shape, Truth, content, eventually, holdfast_binary, make_bank, record,
 };
@@ -145,6 +148,54 @@ impl World {
         GrpcClient::new(Env::system(), addresses, ClientOptions::default()).expect("an address")
     }
 
+    /// Whether a coordinator refuses both raft and the worker link without TLS.
+    async fn refuses_plaintext(&self, index: usize) -> bool {
+        let address = &self.cluster.coordinator_addresses()[index];
+        let plain = channel(Env::system().net, address, ChannelOptions::default());
+        let plain = plain.expect("an address");
+        let mut raft = RaftTransportClient::new(plain.clone());
+        let vote = raft.vote(v1::RaftMessage::default()).await;
+        if !vote.is_err_and(|status| status.code() == tonic::Code::Unauthenticated) {
+            return false;
+        }
+        let mut link = WorkerLinkClient::new(plain);
+        let answers = link.session(futures::stream::pending()).await;
+        let answer = answers.expect("a stream").into_inner().message().await;
+        let answer = format!("{answer:?}");
+        assert!(
+            answer.contains("Dismissed") && answer.contains("needs TLS"),
+            "{answer}"
+        );
+        true
+    }
+
+    /// Plaintext ends with the upgrade, and a restart does not bring it back for a moment.
+    async fn assert_only_tls(&mut self, released: Option<&Path>) {
+        for index in 0..SHAPE.coordinators {
+            eventually("plaintext is refused", || async {
+                self.refuses_plaintext(index).await.then_some(())
+            })
+            .await;
+        }
+        if let Some(released) = released {
+            let worker = &mut self.cluster.workers[0];
+            worker.replace_binary(released, PATIENCE);
+            assert_eq!(worker.wait(PATIENCE), 4, "{}", worker.log_tail());
+            assert!(worker.log().contains("upgrade this worker"));
+        }
+        // Alone, the coordinator has no leader to learn anything from.
+        for coordinator in &mut self.cluster.coordinators {
+            coordinator.kill();
+        }
+        self.cluster.coordinators[0].restart();
+        let address = &self.cluster.coordinator_addresses()[0];
+        eventually("the coordinator listens", || async {
+            Env::system().net.connect(address).await.ok()
+        })
+        .await;
+        assert!(self.refuses_plaintext(0).await);
+    }
+
     /// Says where the backups of the schedule are made, which earlier releases cannot change.
     fn new_change(&self) -> v1::AlterScheduleRequest {
         v1::AlterScheduleRequest {
@@ -209,6 +260,7 @@ async fn jobs_go_on_while_every_process_is_replaced() {
         }
     }
     if is_upgrade {
+        assert!(!world.refuses_plaintext(0).await, "the workers need it");
         eventually(
             "it is told that the workers are of another release",
             || async {
@@ -238,4 +290,5 @@ async fn jobs_go_on_while_every_process_is_replaced() {
         (world.cluster.command(&["health"]).code == 0).then_some(())
     })
     .await;
+    world.assert_only_tls(is_upgrade.then_some(&before)).await;
 }

@@ -23,6 +23,7 @@ const GROUPS: [(&str, &[&str]); 3] = [
             "start",
             "config",
             "init",
+            "cert",
             "status",
             "health",
             "source",
@@ -83,6 +84,22 @@ Examples:
   holdfast backups list /backups/shop
   holdfast backups show /backups/shop
   holdfast backups expire /backups/shop --older-than 30d --dry-run";
+
+pub(super) const CERT: &str = "\
+A cluster needs none of these: its key file is enough for TLS.
+
+Files in --certs-dir:
+  ca.crt                    the trusted authorities
+  ca-client.crt             optional: other authorities for clients
+  node.crt, node.key        a coordinator, worker or member
+  client.USER.crt, .key     a user
+
+Examples:
+  holdfast cert create-ca --certs-dir certs --ca-key safe/ca.key
+  holdfast cert create-node db1.example --certs-dir certs --ca-key safe/ca.key
+  holdfast cert create-client ann --certs-dir certs --ca-key safe/ca.key
+  holdfast cert list --certs-dir certs
+  holdfast cert show-ca --key-file cluster.key";
 
 pub(super) const VERIFY: &str = "\
 Examples:
@@ -155,7 +172,7 @@ mod tests {
     #[test]
     fn every_example_is_understood() {
         let texts = [
-            START, BACKUP, RESTORE, BACKUPS, VERIFY, CONFIG, HEALTH, SOURCE, SCHEDULE,
+            START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

@@ -1,5 +1,6 @@
 //! Arguments of commands about processes, clusters and sources.
 
+use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_types::{AsOf, Locality, Millis, SourceName, TableName, WorkerId};
 use std::str::FromStr;
@@ -95,6 +96,12 @@ pub(crate) struct StartArgs {
     /// The cluster key that all processes share; with --single, made in the data directory if left out
     #[arg(long, value_name = "FILE", env = "HOLDFAST_KEY_FILE")]
     pub(crate) key_file: Option<String>,
+    /// Require authentication for everything, and never talk to another process without TLS
+    #[arg(long, env = "HOLDFAST_SECURE", value_parser = BoolishValueParser::new())]
+    pub(crate) secure: bool,
+    /// Own certificates: ca.crt, node.crt and node.key. They are read again when they change
+    #[arg(long, value_name = "DIR", env = "HOLDFAST_CERTS_DIR")]
+    pub(crate) certs_dir: Option<String>,
     /// Where this process is: region=eu,zone=b
     #[arg(long, value_name = "LOCALITY", default_value = "")]
     pub(crate) locality: Locality,
@@ -344,6 +351,12 @@ pub(crate) enum MvccCommand {
         /// How long history is kept, in seconds
         #[arg(long, value_name = "SECONDS")]
         ttl_s: Option<u64>,
+        /// The cluster key. With it, the member serves only its holders, and only over TLS
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<String>,
+        /// Own certificates: ca.crt, node.crt and node.key
+        #[arg(long, value_name = "DIR", requires = "key_file")]
+        certs_dir: Option<String>,
     },
     /// What a member holds
     Status {
@@ -421,6 +434,9 @@ pub(crate) struct MemberArg {
     /// The member
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_MEMBER)]
     pub(crate) member: String,
+    /// The cluster key, for a member that has one; the file in HOLDFAST_KEY_FILE if left out
+    #[arg(long, value_name = "FILE")]
+    pub(crate) key_file: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -489,6 +505,21 @@ pub(crate) enum BenchCommand {
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
         rounds: u32,
         /// Where dumps and collections go; a temporary directory if left out
+        #[arg(long, value_name = "DIR")]
+        directory: Option<String>,
+    },
+    /// The cost of TLS for a backup, for checkpoints and for the submission of a job
+    Tls {
+        /// Size of the data, in MiB
+        #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u64).range(1..=1_048_576))]
+        size_mib: u64,
+        /// How many checkpoints are sent
+        #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+        spans: u32,
+        /// How often each is measured; the medians are shown
+        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+        rounds: u32,
+        /// Where everything goes; a temporary directory if left out
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },

@@ -9,6 +9,7 @@ mod memory;
 mod postgres;
 mod process;
 mod spans;
+mod tls;
 
 use holdfast_types::{ErrorCode, Fault};
 use std::fmt::Display;
@@ -60,6 +61,12 @@ pub(super) async fn run(context: &Context, command: BenchCommand) -> Result<Exit
             };
             Box::pin(postgres::run(context, plan)).await
         }
+        BenchCommand::Tls {
+            size_mib,
+            spans,
+            rounds,
+            directory,
+        } => Box::pin(tls::run(context, (size_mib, spans, rounds), directory)).await,
         BenchCommand::Spans {
             spans,
             coordinators,

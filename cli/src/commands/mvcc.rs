@@ -2,18 +2,18 @@
 
 use bytes::Bytes;
 use holdfast_mvcc::{Mutation, MvccClient};
-use holdfast_node::{LogFormat, init_logging};
+use holdfast_node::{LogFormat, Tls, init_logging};
 use holdfast_source::Change;
 use holdfast_types::{AsOf, ByteCount, ErrorCode, Fault, Hlc, Millis, TableName};
 use serde::Serialize;
 use std::sync::Arc;
 
 use super::tell_time;
-use crate::args::MvccCommand;
+use crate::args::{MemberArg, MvccCommand};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::output::Table;
-use crate::roles::{self, MemberRole, StartedView};
+use crate::roles::{self, MemberRole, Security, StartedView};
 use crate::rows::RowCursor;
 use crate::views::readable;
 
@@ -58,20 +58,34 @@ struct RelationView {
 }
 
 pub(super) async fn run(context: &Context, command: MvccCommand) -> Result<Exit, Fault> {
-    let client = |address: &str| MvccClient::new(Arc::clone(&context.env.net), address);
     match command {
         MvccCommand::Serve {
             data_dir,
             listen,
             ttl_s,
-        } => serve(context, data_dir, listen, ttl_s).await,
-        MvccCommand::Status { member } => status(context, &client(&member.member)?).await,
+            key_file,
+            certs_dir,
+        } => {
+            let secure = key_file.is_some();
+            let role = MemberRole {
+                directory: data_dir,
+                listen,
+                key_file,
+                security: Security { secure, certs_dir },
+                time_to_live: ttl_s.map(|seconds| Millis(seconds.saturating_mul(1000))),
+            };
+            serve(context, role).await
+        }
+        MvccCommand::Status { member } => status(context, &client(context, &member).await?).await,
         MvccCommand::CreateDatabase { name, member } => {
-            let at = client(&member.member)?.create_database(&name).await?;
+            let at = client(context, &member)
+                .await?
+                .create_database(&name)
+                .await?;
             committed(context, at)
         }
         MvccCommand::CreateTable { table, member } => {
-            let client = client(&member.member)?;
+            let client = client(context, &member).await?;
             match client.create_database(&table.database).await {
                 Err(fault) if fault.code != ErrorCode::AlreadyExists => return Err(fault),
                 _ => {}
@@ -87,12 +101,18 @@ pub(super) async fn run(context: &Context, command: MvccCommand) -> Result<Exit,
             member,
         } => {
             let mutation = Mutation::put(table, key, value);
-            let at = client(&member.member)?.write(vec![mutation]).await?;
+            let at = client(context, &member)
+                .await?
+                .write(vec![mutation])
+                .await?;
             committed(context, at)
         }
         MvccCommand::Delete { table, key, member } => {
             let mutation = Mutation::delete(table, key);
-            let at = client(&member.member)?.write(vec![mutation]).await?;
+            let at = client(context, &member)
+                .await?
+                .write(vec![mutation])
+                .await?;
             committed(context, at)
         }
         MvccCommand::Get {
@@ -100,29 +120,47 @@ pub(super) async fn run(context: &Context, command: MvccCommand) -> Result<Exit,
             key,
             as_of,
             member,
-        } => get(context, &client(&member.member)?, table, key, as_of).await,
+        } => get(context, &client(context, &member).await?, table, key, as_of).await,
         MvccCommand::Scan {
             table,
             as_of,
             limit,
             member,
-        } => scan(context, &client(&member.member)?, &table, as_of, limit).await,
+        } => {
+            scan(
+                context,
+                &client(context, &member).await?,
+                &table,
+                as_of,
+                limit,
+            )
+            .await
+        }
     }
 }
 
-async fn serve(
-    context: &Context,
-    directory: String,
-    listen: String,
-    ttl_s: Option<u64>,
-) -> Result<Exit, Fault> {
-    init_logging(LogFormat::Text, "info");
-    let role = MemberRole {
-        directory,
-        listen,
-        time_to_live: ttl_s.map(|seconds| Millis(seconds.saturating_mul(1000))),
+async fn client(context: &Context, member: &MemberArg) -> Result<MvccClient, Fault> {
+    let env = &context.env;
+    if let Some(path) = &member.key_file {
+        return MvccClient::new(roles::keyed_net(env, path).await?, &member.member);
+    }
+    // Release 0.1.0 ignored the variable here, so a member without this key must still work.
+    let key = match std::env::var("HOLDFAST_KEY_FILE") {
+        Ok(path) => roles::read_key(env, &path).await.ok(),
+        Err(_) => None,
     };
+    let net = key.map(|key| Tls::of_key(env, &key).lenient_net());
+    MvccClient::new(net.unwrap_or_else(|| Arc::clone(&env.net)), &member.member)
+}
+
+async fn serve(context: &Context, role: MemberRole) -> Result<Exit, Fault> {
+    init_logging(LogFormat::Text, "info");
+    let key_file = role.key_file.clone();
     let member = roles::start_member(&context.env, role).await?;
+    match key_file {
+        Some(path) => roles::warn_of_public_key(context.output, &path),
+        None => member.warn_if_exposed(context.output, "--key-file"),
+    }
     let view = StartedView {
         address: Some(member.address()),
         sql_address: None,

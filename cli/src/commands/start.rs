@@ -9,11 +9,11 @@ use holdfast_types::{ErrorCode, Fault, WorkerId};
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use crate::args::{MvccMember, NodeRole, StartArgs};
+use crate::args::{NodeRole, StartArgs};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::roles::{
-    self, CoordinatorRole, MemberRole, RunningCoordinator, RunningMember, RunningWorker,
+    self, CoordinatorRole, MemberRole, RunningCoordinator, RunningMember, RunningWorker, Security,
     StartedView, WorkerRole,
 };
 
@@ -85,8 +85,24 @@ async fn start(
     let key_file = key_file(env, &arguments).await?;
     roles::warn_of_public_key(context.output, &key_file);
     let stores = arguments.stores.options(env).await?;
+    let security = Security {
+        secure: arguments.secure,
+        certs_dir: arguments.certs_dir.clone(),
+    };
     for member in &arguments.mvcc {
-        running.members.push(start_member(env, member).await?);
+        // Like the coordinator, it serves released programs until the process is secure.
+        let role = MemberRole {
+            directory: member.directory.clone(),
+            listen: member.listen.clone(),
+            key_file: Some(key_file.clone()),
+            security: security.clone(),
+            time_to_live: None,
+        };
+        let member = roles::start_member(env, role).await?;
+        if !security.secure {
+            member.warn_if_exposed(context.output, "--secure");
+        }
+        running.members.push(member);
     }
     if arguments.single || arguments.role != NodeRole::Worker {
         let role = CoordinatorRole {
@@ -95,6 +111,7 @@ async fn start(
             advertise: arguments.advertise.clone(),
             data_dir: data_dir(&arguments)?,
             key_file: key_file.clone(),
+            security: security.clone(),
             stores: stores.clone(),
             alone: arguments.single,
             for_good: false,
@@ -120,6 +137,7 @@ async fn start(
             slots: arguments.slots,
             coordinators,
             key_file,
+            security,
             stores,
             work_dir: work_dir(&arguments),
             pg_tools: arguments.pg_tools.clone(),
@@ -130,15 +148,6 @@ async fn start(
         register(running, &arguments).await?;
     }
     Ok(())
-}
-
-async fn start_member(env: &Env, member: &MvccMember) -> Result<RunningMember, Fault> {
-    let role = MemberRole {
-        directory: member.directory.clone(),
-        listen: member.listen.clone(),
-        time_to_live: None,
-    };
-    roles::start_member(env, role).await
 }
 
 /// How SQL is spoken, if it is.

@@ -69,7 +69,8 @@ pub(super) async fn tell(
             }
         ),
     );
-    let bank = Bank::open(env, world.members(), arguments.accounts).await?;
+    let member_env = world.member_env(env).await?;
+    let bank = Bank::open(&member_env, world.members(), arguments.accounts).await?;
     let writers = bank.start_writers();
     report.step(
         "load",

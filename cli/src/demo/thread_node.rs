@@ -16,22 +16,22 @@ use super::{broken, wrong};
 const BLOCKING_WORK_ENDS: Duration = Duration::from_secs(5);
 
 /// A started role: the address it listens on, if it does, and what keeps it running.
-pub(super) type RoleHandle = (String, Box<dyn Any>);
+pub(crate) type RoleHandle = (String, Box<dyn Any>);
 
 /// How a role is started inside its thread.
-pub(super) type Start =
+pub(crate) type Start =
     Box<dyn FnOnce(Env) -> LocalBoxFuture<'static, Result<RoleHandle, Fault>> + Send>;
 
 /// A node on a thread of its own. Dropping it kills it.
 #[derive(Debug)]
-pub(super) struct ThreadNode {
+pub(crate) struct ThreadNode {
     kill: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl ThreadNode {
     /// Starts a role and waits until it listens; gives its address.
-    pub(super) async fn start(name: &str, start: Start) -> Result<(Self, String), Fault> {
+    pub(crate) async fn start(name: &str, start: Start) -> Result<(Self, String), Fault> {
         let (kill, killed) = oneshot::channel();
         let (ready, started) = oneshot::channel();
         #[expect(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::child_node::ChildNode;
 use super::thread_node::{Start, ThreadNode};
 use super::wrong;
-use crate::roles::{self, CoordinatorRole, MemberRole, WorkerRole};
+use crate::roles::{self, CoordinatorRole, MemberRole, Security, WorkerRole};
 
 /// The localities, each with a coordinator, a member and two workers.
 pub(super) const LOCALITIES: [&str; 3] = ["region=eu-west", "region=us-east", "region=ap-south"];
@@ -157,6 +157,12 @@ impl World {
         api.register_source(source).await.map(|_| ())
     }
 
+    /// Returns an environment whose network reaches the members.
+    pub(super) async fn member_env(&self, env: &Env) -> Result<Env, Fault> {
+        let net = roles::keyed_net(env, &self.key_file).await?;
+        Ok(Env { net, ..env.clone() })
+    }
+
     /// The members: names and addresses.
     pub(super) fn members(&self) -> impl Iterator<Item = (&str, &str)> {
         self.members
@@ -206,6 +212,7 @@ impl World {
             advertise: None,
             data_dir: self.path(&name),
             key_file: self.key_file.clone(),
+            security: Security::default(),
             stores: holdfast_collection::StoreOptions::default(),
             alone: false,
             for_good: false,
@@ -247,6 +254,7 @@ impl World {
             slots: SLOTS,
             coordinators: coordinators.to_vec(),
             key_file: self.key_file.clone(),
+            security: Security::default(),
             stores: holdfast_collection::StoreOptions::default(),
             work_dir: None,
             pg_tools: None,
@@ -280,6 +288,8 @@ impl World {
         let role = MemberRole {
             directory: self.path(&name),
             listen: "127.0.0.1:0".to_owned(),
+            key_file: Some(self.key_file.clone()),
+            security: Security::for_member(true),
             time_to_live: None,
         };
         let arguments = words(&[
@@ -289,6 +299,8 @@ impl World {
             &role.directory,
             "--listen",
             &role.listen,
+            "--key-file",
+            &self.key_file,
         ]);
         let start: Start = Box::new(move |env| {
             Box::pin(async move {

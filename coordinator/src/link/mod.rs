@@ -4,8 +4,9 @@ mod greeting;
 mod holder;
 mod session;
 
+use holdfast_env::Identity;
 use holdfast_proto::v1::worker_link_server::{WorkerLink, WorkerLinkServer};
-use holdfast_proto::{MAX_MESSAGE_SIZE, fault_to_status, v1};
+use holdfast_proto::{MAX_MESSAGE_SIZE, NodesOnly, Peer, fault_to_status, v1};
 use holdfast_types::{ErrorCode, Fault};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
@@ -20,17 +21,19 @@ pub(crate) use session::not_leader;
 /// Streams that are open at once. More workers than this need more than one cluster.
 const MAX_STREAMS: usize = 4096;
 
-/// The service.
+/// The service. It serves only the processes of the cluster.
 #[derive(Debug)]
 pub(crate) struct WorkerLinkService {
     core: Arc<Core>,
+    nodes: NodesOnly,
     places: Arc<Semaphore>,
 }
 
 impl WorkerLinkService {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
+    pub(crate) fn new(core: Arc<Core>, nodes: NodesOnly) -> Self {
         Self {
             core,
+            nodes,
             places: Arc::new(Semaphore::new(MAX_STREAMS)),
         }
     }
@@ -49,17 +52,28 @@ impl WorkerLink for WorkerLinkService {
         &self,
         request: Request<Streaming<v1::WorkerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
+        let peer = Peer::of(&request);
+        let is_plaintext = *peer.identity.get() == Identity::Plaintext;
+        let (outbox, inbox) = mpsc::channel(OUTBOX_CAPACITY);
+        match self.nodes.check(&peer) {
+            Ok(()) => {}
+            // A worker of release 0.1.0 shows its operator a dismissal, but no failed call.
+            Err(_) if is_plaintext => {
+                session::dismiss_plaintext(&outbox).await;
+                return Ok(Response::new(ReceiverStream::new(inbox)));
+            }
+            Err(fault) => return Err(fault_to_status(&fault)),
+        }
         let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
             fault_to_status(&Fault::new(
                 ErrorCode::ResourceExhausted,
                 format!("this coordinator has {MAX_STREAMS} workers connected and takes no more"),
             ))
         })?;
-        let (outbox, inbox) = mpsc::channel(OUTBOX_CAPACITY);
         let core = Arc::clone(&self.core);
         // The answer's head must go out before the first message is read: the worker may wait for it.
         tokio::spawn(async move {
-            session::run(core, request.into_inner(), outbox).await;
+            session::run(core, request.into_inner(), outbox, is_plaintext).await;
             drop(place);
         });
         Ok(Response::new(ReceiverStream::new(inbox)))

@@ -31,6 +31,7 @@ pub(super) async fn run(
     core: Arc<Core>,
     mut inbound: Streaming<v1::WorkerMessage>,
     outbox: Outbox,
+    is_plaintext: bool,
 ) {
     let first = tokio::time::timeout(HELLO_TIMEOUT, inbound.message()).await;
     let Ok(Ok(Some(v1::WorkerMessage {
@@ -51,13 +52,25 @@ pub(super) async fn run(
         () = outbox.closed() => return,
     };
     match greeted {
-        Ok((present, announced)) => converse(&core, &present, &announced, inbound, outbox).await,
+        Ok((present, announced)) => {
+            converse(&core, &present, &announced, inbound, outbox, is_plaintext).await;
+        }
         Err(HelloError::NotLeader) => say(&outbox, not_leader(&core)).await,
         Err(HelloError::Dismissed(fault)) => {
             tracing::warn!(%fault, "worker dismissed");
             say(&outbox, dismissed(&fault)).await;
         }
     }
+}
+
+/// Sends a worker without TLS away for good, with an error code that release 0.1.0 knows.
+pub(super) async fn dismiss_plaintext(outbox: &Outbox) {
+    let fault = Fault::new(
+        ErrorCode::FailedPrecondition,
+        "this cluster needs TLS, which release 0.1.0 does not have",
+    )
+    .hint("upgrade this worker");
+    say(outbox, dismissed(&fault)).await;
 }
 
 async fn say(outbox: &Outbox, body: Down) {
@@ -87,6 +100,7 @@ async fn converse(
     announced: &WorkerHello,
     mut inbound: Streaming<v1::WorkerMessage>,
     outbox: Outbox,
+    is_plaintext: bool,
 ) {
     let term = &present.term;
     let (worker, incarnation) = (&announced.worker, announced.incarnation);
@@ -104,6 +118,10 @@ async fn converse(
             message = inbound.message() => message,
         };
         let Ok(Some(message)) = message else { break };
+        // The worker connects again, with TLS if it can.
+        if is_plaintext && !core.config.plaintext.is_allowed() {
+            break;
+        }
         term.sessions
             .heard(worker, incarnation, core.env.clock.monotonic());
         if hear(core, present, announced, message).await.is_break() {

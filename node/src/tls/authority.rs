@@ -1,16 +1,17 @@
 //! The certificate authority that is derived from the cluster key.
 
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
 };
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
 use super::NODE_USER;
+use super::info::CertificateInfo;
 use crate::ClusterKey;
 
 /// The host name in every certificate that a process issues itself. It makes the certificate valid
@@ -19,7 +20,13 @@ pub(super) const NODE_HOST: &str = "holdfast-node";
 
 /// A process's certificate is valid for this long before and after it was issued. The clocks of a
 /// cluster may therefore differ by almost as much.
-const VALIDITY: Duration = Duration::from_secs(24 * 60 * 60);
+const VALIDITY: Millis = Millis(24 * 60 * 60 * 1000);
+
+/// A process is both server and client.
+pub(super) const NODE_USAGES: [ExtendedKeyUsagePurpose; 2] = [
+    ExtendedKeyUsagePurpose::ServerAuth,
+    ExtendedKeyUsagePurpose::ClientAuth,
+];
 
 /// The PKCS#8 encoding of a P-256 private key, up to the 32 bytes of the key itself (RFC 5915).
 const PKCS8_PREFIX: [u8; 35] = [
@@ -32,6 +39,7 @@ const PKCS8_PREFIX: [u8; 35] = [
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pub(super) certificate: CertificateDer<'static>,
+    pem: String,
 }
 
 impl Authority {
@@ -40,13 +48,11 @@ impl Authority {
         let id: String = (key.check_value().iter().take(4))
             .map(|byte| format!("{byte:02x}"))
             .collect();
-        let mut params = CertificateParams::default();
-        params.distinguished_name = name(&format!("Holdfast cluster {id}"));
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        let params = authority_params(&format!("Holdfast cluster {id}"));
         let certificate = params.self_signed(&pair).map_err(cannot_issue)?;
         Ok(Self {
             certificate: certificate.der().clone(),
+            pem: certificate.pem(),
             issuer: Issuer::new(params, pair),
         })
     }
@@ -57,24 +63,14 @@ impl Authority {
         env: &Env,
         hosts: &[String],
     ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Fault> {
-        let mut seed = Zeroizing::new([0; 32]);
-        env.entropy.fill(seed.as_mut());
-        let pair = key_pair(&seed)?;
+        let pair = random_key_pair(env)?;
         let mut names = [NODE_HOST, "localhost", "127.0.0.1", "::1"]
             .map(String::from)
             .to_vec();
-        names.extend(hosts.iter().filter(|host| host.is_ascii()).cloned());
-        let mut params = CertificateParams::new(names).map_err(cannot_issue)?;
-        let now = date_time_ymd(1970, 1, 1) + Duration::from_millis(env.clock.now().as_millis());
-        params.not_before = (now - VALIDITY).max(date_time_ymd(1970, 1, 1));
-        params.not_after = now + VALIDITY;
-        params.distinguished_name = name(NODE_USER);
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        names.extend(hosts.iter().filter(|host| is_host(host)).cloned());
+        let mut params = holder_params(NODE_USER, names, &NODE_USAGES)?;
+        let now = env.clock.now();
+        set_validity(&mut params, now.minus(VALIDITY), now.plus(VALIDITY));
         let issued = params.signed_by(&pair, &self.issuer);
         let chain = vec![
             issued.map_err(cannot_issue)?.der().clone(),
@@ -83,6 +79,59 @@ impl Authority {
         let key = PrivatePkcs8KeyDer::from(pair.serialize_der());
         Ok((chain, key.into()))
     }
+}
+
+/// Returns the certificate of a cluster key's authority in PEM format, and its description.
+///
+/// # Errors
+/// The certificate cannot be signed.
+pub fn authority_of(key: &ClusterKey) -> Result<(String, CertificateInfo), Fault> {
+    let Authority {
+        certificate, pem, ..
+    } = Authority::of(key)?;
+    let info = CertificateInfo::of(&certificate)
+        .ok_or_else(|| cannot_issue(rcgen::Error::CouldNotParseCertificate))?;
+    Ok((pem, info))
+}
+
+pub(super) fn authority_params(common_name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = name(common_name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params
+}
+
+/// Describes the certificate of a process or a user.
+pub(super) fn holder_params(
+    common_name: &str,
+    hosts: Vec<String>,
+    usages: &[ExtendedKeyUsagePurpose],
+) -> Result<CertificateParams, Fault> {
+    let mut params = CertificateParams::new(hosts).map_err(cannot_issue)?;
+    params.distinguished_name = name(common_name);
+    params.use_authority_key_identifier_extension = true;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = usages.to_vec();
+    Ok(params)
+}
+
+pub(super) fn set_validity(params: &mut CertificateParams, from: Timestamp, until: Timestamp) {
+    let date = |at: Timestamp| {
+        date_time_ymd(1970, 1, 1) + Duration::from_millis(at.min(Timestamp::MAX).as_millis())
+    };
+    (params.not_before, params.not_after) = (date(from), date(until));
+}
+
+/// Whether a certificate can name this: a host name, a wildcard or an IP address.
+pub(super) fn is_host(host: &str) -> bool {
+    ServerName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_ok()
+}
+
+fn random_key_pair(env: &Env) -> Result<KeyPair, Fault> {
+    let mut seed = Zeroizing::new([0; 32]);
+    env.entropy.fill(seed.as_mut());
+    key_pair(&seed)
 }
 
 /// Makes a P-256 key pair of 32 secret bytes. Every TLS client accepts this curve; many do not
@@ -102,7 +151,7 @@ fn name(common_name: &str) -> DistinguishedName {
     name
 }
 
-fn cannot_issue(error: rcgen::Error) -> Fault {
+pub(super) fn cannot_issue(error: rcgen::Error) -> Fault {
     let message = format!("cannot issue a certificate: {error}");
     Fault::new(ErrorCode::Internal, message)
 }

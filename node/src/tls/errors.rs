@@ -18,17 +18,26 @@ pub(super) fn is_not_tls(error: &Error) -> bool {
     *error == Error::InvalidMessage(InvalidMessage::InvalidContentType)
 }
 
+/// Whether the peer's certificate is from an authority that this process does not trust.
+pub(super) fn is_foreign(error: &Error) -> bool {
+    use CertificateError::{BadSignature, UnknownIssuer};
+    matches!(
+        error,
+        Error::InvalidCertificate(UnknownIssuer | BadSignature)
+    )
+}
+
 /// Explains why a handshake with `peer` failed, on either side.
 pub(super) fn explain(error: &Error, peer: &str, options: &TlsOptions) -> Fault {
     use CertificateError::{
-        BadSignature, Expired, ExpiredContext, NotValidForName, NotValidForNameContext,
-        NotValidYet, NotValidYetContext, UnknownIssuer,
+        Expired, ExpiredContext, NotValidForName, NotValidForNameContext, NotValidYet,
+        NotValidYetContext,
     };
     let refused = |message: String| Fault::new(ErrorCode::Unauthenticated, message);
     match error {
         error if is_not_tls(error) => refused(format!("{peer} does not speak TLS"))
             .hint("upgrade it if it runs release 0.1.0; start an mvcc member with --key-file"),
-        Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
+        error if is_foreign(error) => {
             let message = format!(
                 "the certificate of {peer} was not issued by {}",
                 trusted(options)

@@ -1,7 +1,7 @@
 //! Certificates, private keys and authorities in PEM files.
 
 use holdfast_env::{Disk, Env, decode_text};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Timestamp};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
+use super::info::CertificateInfo;
 use super::{NODE_USER, TlsOptions};
 
 /// The content of the files that [`TlsOptions`] names.
@@ -43,6 +44,33 @@ impl CertificateFiles {
         let (disk, options) = (Arc::clone(&env.disk), options.clone());
         env.blocking(move || Self::read_from(disk.as_ref(), &options))
             .await
+    }
+
+    /// Logs a warning for each certificate that needs to be renewed.
+    pub(super) fn warn_of_expiry(&self, now: Timestamp) {
+        let own = [&self.server, &self.client].into_iter().flatten();
+        let mut files: Vec<&PemFile> = own.map(|files| &files.certificate).collect();
+        files.extend(
+            self.server_authorities
+                .iter()
+                .chain(&self.client_authorities),
+        );
+        files.dedup();
+        for file in files {
+            let all = CertificateInfo::all_in(file).unwrap_or_default();
+            for info in all.iter().filter(|info| info.needs_renewal(now)) {
+                let state = match info.expires_at <= now {
+                    true => "has expired",
+                    false => "expires soon",
+                };
+                tracing::warn!(
+                    file = file.path,
+                    name = info.name,
+                    expires_at = %info.expires_at,
+                    "a certificate {state}: replace it, which needs no restart"
+                );
+            }
+        }
     }
 
     fn read_from(disk: &dyn Disk, options: &TlsOptions) -> Result<Self, Fault> {
@@ -82,7 +110,7 @@ impl CertificateFiles {
 }
 
 impl PemFile {
-    fn read(disk: &dyn Disk, path: &str) -> Result<Self, Fault> {
+    pub(super) fn read(disk: &dyn Disk, path: &str) -> Result<Self, Fault> {
         let bytes = disk.read(path).map_err(|error| {
             let hint = match error.kind() {
                 io::ErrorKind::PermissionDenied => "give it to the user that runs this process",
@@ -100,6 +128,13 @@ impl PemFile {
         })
     }
 
+    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, Fault> {
+        PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|_| {
+            unusable(&self.path, "it holds no unencrypted PEM private key")
+                .hint("remove a key's password with `openssl pkey`")
+        })
+    }
+
     /// Returns the certificates in the file: at least one.
     pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Fault> {
         let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
@@ -113,10 +148,7 @@ impl PemFile {
 impl KeyFiles {
     pub(super) fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Fault> {
         let Self { certificate, key } = self;
-        let der = PrivateKeyDer::from_pem_slice(key.text.as_bytes()).map_err(|_| {
-            unusable(&key.path, "it holds no unencrypted PEM private key")
-                .hint("remove a key's password with `openssl pkey`")
-        })?;
+        let der = key.private_key()?;
         CertifiedKey::from_der(certificate.certificates()?, der, provider).map_err(|error| {
             match error {
                 rustls::Error::InconsistentKeys(_) => unusable(

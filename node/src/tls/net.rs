@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::authority::NODE_HOST;
-use super::errors::{explain, is_not_tls, tls_error};
+use super::errors::{explain, is_foreign, is_not_tls, tls_error};
 use super::socket::{Condition, GuardedSocket, OpenSocket};
 use super::{Tls, settings};
 
@@ -27,11 +27,31 @@ const ROUND_TRIPS: u32 = 2;
 pub(super) struct TlsNet {
     tls: Tls,
     plaintext: PlaintextPolicy,
+    /// Whether a server of another cluster counts as one without TLS.
+    is_lenient: bool,
+    fallbacks: LogLimit,
 }
 
 impl TlsNet {
     pub(super) fn new(tls: Tls, plaintext: PlaintextPolicy) -> Self {
-        Self { tls, plaintext }
+        Self {
+            tls,
+            plaintext,
+            is_lenient: false,
+            fallbacks: LogLimit::default(),
+        }
+    }
+
+    pub(super) fn lenient(tls: Tls) -> Self {
+        Self {
+            is_lenient: true,
+            ..Self::new(tls, PlaintextPolicy::allowed())
+        }
+    }
+
+    /// Whether to connect again without TLS after this failure.
+    fn falls_back(&self, error: &rustls::Error) -> bool {
+        self.plaintext.is_allowed() && (is_not_tls(error) || self.is_lenient && is_foreign(error))
     }
 
     async fn handshake(&self, socket: Box<dyn Socket>, address: &str) -> io::Result<OpenSocket> {
@@ -68,7 +88,11 @@ impl Net for TlsNet {
             Err(error) => error,
         };
         match tls_error(&error) {
-            Some(error) if is_not_tls(error) && self.plaintext.is_allowed() => {
+            Some(error) if self.falls_back(error) => {
+                if let Some(times) = self.fallbacks.count(self.tls.0.env.clock.monotonic()) {
+                    let reason = explain(error, address, &self.tls.0.options).message;
+                    tracing::info!(reason, times, "continuing without TLS");
+                }
                 let socket = net.connect_within(address, round_trip).await?.socket;
                 let open = OpenSocket::new(socket, Condition::Allowed(self.plaintext.clone()));
                 Ok(Connection::new(Box::new(GuardedSocket::Open(open)), peer))
@@ -120,7 +144,7 @@ impl Listener for TlsListener {
                 && let Some(times) = failures.count(tls.0.env.clock.monotonic())
             {
                 let fault = explain(error, &peer, &tls.0.options);
-                tracing::warn!(%fault, hint = fault.hint, times, "a TLS handshake failed");
+                tracing::warn!(%fault, times, "a TLS handshake failed");
             }
             opened
         })));

@@ -73,7 +73,7 @@ impl LeaderLink {
             match self.session(&address).await {
                 LinkEnd::Unreachable(fault) if is_refusal(&fault) => {
                     if let Some(times) = self.refusals.count(self.shared.env.clock.monotonic()) {
-                        warn!(%address, %fault, hint = fault.hint, times, "cannot connect");
+                        warn!(%address, %fault, times, "cannot connect");
                     }
                 }
                 LinkEnd::Unreachable(fault) => debug!(%address, %fault, "no leader here"),

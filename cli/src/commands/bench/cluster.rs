@@ -115,7 +115,16 @@ impl BenchCluster {
     /// Starts a member of the embedded store, in a directory of its name.
     pub(super) async fn start_member(&self, name: &str) -> Result<Process, Fault> {
         let data = text(&self.directory().join(name));
-        let arguments = ["mvcc", "serve", "--data-dir", &data, "--listen", ANY_PORT];
+        let arguments = [
+            "mvcc",
+            "serve",
+            "--data-dir",
+            &data,
+            "--listen",
+            ANY_PORT,
+            "--key-file",
+            &self.key_file,
+        ];
         Process::start(name, self.directory(), &arguments).await
     }
 
@@ -155,30 +164,13 @@ impl BenchCluster {
         name: &str,
         members: impl Iterator<Item = (String, String)>,
     ) -> Result<(), Fault> {
-        let members = members
-            .map(|(name, address)| v1::Member {
-                name,
-                locality: String::new(),
-                address,
-                ..v1::Member::default()
-            })
-            .collect();
-        let request = v1::RegisterSourceRequest {
-            name: name.to_owned(),
-            kind: "mvcc".to_owned(),
-            members,
-        };
+        let request = source_request(name, members);
         self.api.register_source(request).await.map(drop)
     }
 
     /// Submits a full backup of [`SOURCE`]; gives its job.
     pub(super) async fn backup(&self, collection: &str) -> Result<u64, Fault> {
-        let request = v1::SubmitBackupRequest {
-            source: SOURCE.to_owned(),
-            into: collection.to_owned(),
-            layer: Some(v1::submit_backup_request::Layer::Full(true)),
-            ..v1::SubmitBackupRequest::default()
-        };
+        let request = backup_request(collection);
         Ok(self.api.submit_backup(request).await?.job)
     }
 
@@ -208,6 +200,33 @@ impl BenchCluster {
     }
 }
 
+/// Returns the request that registers a source with these members: names and addresses.
+pub(super) fn source_request(
+    name: &str,
+    members: impl Iterator<Item = (String, String)>,
+) -> v1::RegisterSourceRequest {
+    let members = members.map(|(name, address)| v1::Member {
+        name,
+        address,
+        ..v1::Member::default()
+    });
+    v1::RegisterSourceRequest {
+        name: name.to_owned(),
+        kind: "mvcc".to_owned(),
+        members: members.collect(),
+    }
+}
+
+/// Returns the request for a full backup of [`SOURCE`].
+pub(super) fn backup_request(collection: &str) -> v1::SubmitBackupRequest {
+    v1::SubmitBackupRequest {
+        source: SOURCE.to_owned(),
+        into: collection.to_owned(),
+        layer: Some(v1::submit_backup_request::Layer::Full(true)),
+        ..v1::SubmitBackupRequest::default()
+    }
+}
+
 /// Follows a job to its success.
 pub(super) async fn succeeded(
     context: &Context,
@@ -234,6 +253,6 @@ fn coordinator_name(node: u64) -> String {
     format!("coordinator-{node}")
 }
 
-fn text(path: &Path) -> String {
+pub(super) fn text(path: &Path) -> String {
     path.to_string_lossy().into_owned()
 }

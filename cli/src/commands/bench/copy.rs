@@ -9,16 +9,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cluster::succeeded;
+use super::cluster::{SOURCE, backup_request, source_request, succeeded};
 use super::data::{MIB, fill, value};
 use super::{broken, scratch};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::local::LocalCluster;
-use crate::roles::{self, MemberRole, RunningMember};
+use crate::roles::{self, MemberRole, RunningMember, Security};
 
 /// The source that is read, and the one that is written.
-const SOURCES: [&str; 2] = ["from", "to"];
+const SOURCES: [&str; 2] = [SOURCE, "to"];
 
 #[derive(Serialize)]
 struct CopyView {
@@ -54,14 +54,15 @@ async fn measure(
     size: u64,
     directory: &Path,
 ) -> Result<CopyView, Fault> {
+    let key_file = Some(cluster.key_file());
     let mut members = Vec::new();
     for name in SOURCES {
-        members.push(start_source(context, cluster, name, directory).await?);
+        members.push(start_source(context, cluster, name, directory, key_file.clone()).await?);
     }
     let [from, _] = members.as_slice() else {
         return Err(Fault::new(ErrorCode::Internal, "two members were started"));
     };
-    let data_bytes = fill(context, &from.address(), size).await?;
+    let data_bytes = fill(context, &from.address(), key_file.as_deref(), size).await?;
     let copy = copy_seconds(context, data_bytes, directory).await?;
     let collection = format!("file://{}", directory.join("backups").display());
     let backup = backup_request(&collection);
@@ -84,28 +85,23 @@ async fn measure(
     })
 }
 
-async fn start_source(
+/// Serves a member and registers it as a source. With a key file, it has TLS.
+pub(super) async fn start_source(
     context: &Context,
     cluster: &LocalCluster,
     name: &str,
     directory: &Path,
+    key_file: Option<String>,
 ) -> Result<RunningMember, Fault> {
     let role = MemberRole {
         directory: directory.join(name).to_string_lossy().into_owned(),
         listen: "127.0.0.1:0".to_owned(),
+        security: Security::for_member(key_file.is_some()),
+        key_file,
         time_to_live: None,
     };
     let member = roles::start_member(&context.env, role).await?;
-    let request = v1::RegisterSourceRequest {
-        name: name.to_owned(),
-        kind: "mvcc".to_owned(),
-        members: vec![v1::Member {
-            name: "member".to_owned(),
-            locality: String::new(),
-            address: member.address(),
-            ..v1::Member::default()
-        }],
-    };
+    let request = source_request(name, [("member".to_owned(), member.address())].into_iter());
     cluster.api().register_source(request).await?;
     Ok(member)
 }
@@ -137,15 +133,6 @@ async fn copy_seconds(context: &Context, length: u64, directory: &Path) -> Resul
         })
         .await
         .map_err(|error: std::io::Error| broken("copy a file", &error))
-}
-
-fn backup_request(collection: &str) -> v1::SubmitBackupRequest {
-    v1::SubmitBackupRequest {
-        source: SOURCES[0].to_owned(),
-        into: collection.to_owned(),
-        layer: Some(v1::submit_backup_request::Layer::Full(true)),
-        ..v1::SubmitBackupRequest::default()
-    }
 }
 
 fn restore_request(collection: &str) -> v1::SubmitRestoreRequest {

@@ -5,6 +5,7 @@ use holdfast_types::{ByteCount, Fault, TableName};
 use std::sync::Arc;
 
 use crate::context::Context;
+use crate::roles;
 
 /// Bytes in a MiB.
 pub(super) const MIB: u64 = 1024 * 1024;
@@ -14,11 +15,20 @@ const VALUE_LENGTH: usize = 1000;
 const ROWS_AT_ONCE: u64 = 4000;
 
 /// Writes rows of about this many bytes in all; gives the exact number.
-pub(super) async fn fill(context: &Context, address: &str, size: u64) -> Result<u64, Fault> {
+pub(super) async fn fill(
+    context: &Context,
+    address: &str,
+    key_file: Option<&str>,
+    size: u64,
+) -> Result<u64, Fault> {
     context
         .output
         .note(format!("writing {} of rows", ByteCount(size)));
-    let client = MvccClient::new(Arc::clone(&context.env.net), address)?;
+    let net = match key_file {
+        Some(path) => roles::keyed_net(&context.env, path).await?,
+        None => Arc::clone(&context.env.net),
+    };
+    let client = MvccClient::new(net, address)?;
     let table: TableName = "bench.rows".parse()?;
     client.create_database(&table.database).await?;
     client.create_table(&table, "").await?;

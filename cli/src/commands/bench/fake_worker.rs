@@ -53,6 +53,38 @@ pub(super) struct ReportTimings {
     pub(super) last: Duration,
 }
 
+impl FakeWorkerContext {
+    pub(super) fn new(
+        env: Env,
+        key: ClusterKey,
+        spans: u32,
+        slots: u32,
+        collection: PathBuf,
+    ) -> Result<Self, Fault> {
+        let tally = RefCell::new(ReportTimings {
+            latency: Histogram::new(3).map_err(|error| broken("count", &error))?,
+            first: None,
+            last: Duration::ZERO,
+        });
+        Ok(Self {
+            env,
+            key,
+            spans,
+            slots,
+            collection,
+            tally,
+        })
+    }
+}
+
+impl ReportTimings {
+    /// Returns the checkpoints a second.
+    pub(super) fn rate(&self) -> f64 {
+        let time = self.last.saturating_sub(self.first.unwrap_or_default());
+        self.latency.len() as f64 / time.as_secs_f64()
+    }
+}
+
 /// One of them.
 struct FakeWorker {
     fakes: Rc<FakeWorkerContext>,

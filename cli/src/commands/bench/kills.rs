@@ -80,7 +80,13 @@ pub(super) async fn run(
     cluster
         .register(SOURCE, std::iter::once(registered))
         .await?;
-    fill(context, member.address(), plan.size_mib * MIB).await?;
+    fill(
+        context,
+        member.address(),
+        Some(cluster.key_file()),
+        plan.size_mib * MIB,
+    )
+    .await?;
     let mut workers = Vec::new();
     for name in WORKERS {
         workers.push(cluster.start_worker(context, name, SLOTS).await?);

@@ -67,7 +67,7 @@ async fn measure(
         let member = ("member".to_owned(), process.address().to_owned());
         cluster.register(name, std::iter::once(member)).await?;
     }
-    let data_bytes = fill(context, from.address(), size).await?;
+    let data_bytes = fill(context, from.address(), Some(cluster.key_file()), size).await?;
     let collection = cluster.collection("backups");
     let mut worker = cluster.start_worker(context, "reader", slots).await?;
     let idle = worker.usage()?.peak;

@@ -78,17 +78,22 @@ impl Process {
             .child
             .id()
             .ok_or_else(|| Fault::new(ErrorCode::Internal, format!("{} has ended", self.name)))?;
-        let read = |file: &str| {
-            std::fs::read_to_string(format!("/proc/{id}/{file}"))
-                .map_err(|error| broken("read what a process uses", &error))
-        };
-        usage_of(&read("status")?, &read("stat")?).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Unsupported,
-                "this system does not say what a process uses",
-            )
-        })
+        usage(id)
     }
+}
+
+/// Returns what the process with this id has used so far.
+pub(super) fn usage(id: u32) -> Result<Usage, Fault> {
+    let read = |file: &str| {
+        std::fs::read_to_string(format!("/proc/{id}/{file}"))
+            .map_err(|error| broken("read what a process uses", &error))
+    };
+    usage_of(&read("status")?, &read("stat")?).ok_or_else(|| {
+        Fault::new(
+            ErrorCode::Unsupported,
+            "this system does not say what a process uses",
+        )
+    })
 }
 
 /// Reads `/proc/<pid>/status` and `/proc/<pid>/stat`.

@@ -2,21 +2,20 @@
 //! are in this process and only say that they did what they were told ([`super::fake_worker`]). The collection is in memory where there is
 //! such a directory: a million empty files on a disk that raft's log syncs as well would hold up the workers, not the coordinators.
 
-use hdrhistogram::Histogram;
 use holdfast_client::ControlApi;
 use holdfast_env::PlaintextPolicy;
 use holdfast_node::{ClusterKey, Tls};
 use holdfast_types::{ByteCount, ErrorCode, Fault};
 use serde::Serialize;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::cluster::{BenchCluster, SOURCE};
 use super::data::MIB;
-use super::fake_worker::{FakeWorkerContext, ReportTimings, serve};
-use super::{broken, scratch};
+use super::fake_worker::{FakeWorkerContext, serve};
+use super::scratch;
 use crate::context::Context;
 use crate::exit::Exit;
 
@@ -78,18 +77,11 @@ pub(super) async fn run(
         .map_or(cluster.directory(), |objects| objects.path())
         .join("backups");
     let key = ClusterKey::read(context.env.disk.as_ref(), cluster.key_file())?;
-    let fakes = Rc::new(FakeWorkerContext {
-        env: Tls::of_key(&context.env, &key).env(PlaintextPolicy::refused()),
-        key,
-        spans: plan.spans.div_ceil(MEMBERS),
-        slots: plan.slots,
-        collection,
-        tally: RefCell::new(ReportTimings {
-            latency: Histogram::new(3).map_err(|error| broken("count", &error))?,
-            first: None,
-            last: Duration::ZERO,
-        }),
-    });
+    let env = Tls::of_key(&context.env, &key).env(PlaintextPolicy::refused());
+    let spans = plan.spans.div_ceil(MEMBERS);
+    let fakes = Rc::new(FakeWorkerContext::new(
+        env, key, spans, plan.slots, collection,
+    )?);
     let view = measure(context, plan, &cluster, &fakes).await?;
     context.output.result(&view, || view.text());
     Ok(Exit::Ok)
@@ -136,7 +128,7 @@ async fn measure(
     let status = cluster.api.cluster_status().await?;
     let tally = fakes.tally.borrow();
     let first = tally.first.unwrap_or(started);
-    let rate = tally.latency.len() as f64 / (tally.last.saturating_sub(first)).as_secs_f64();
+    let rate = tally.rate();
     let quantile = |quantile| tally.latency.value_at_quantile(quantile) as f64 / 1e3;
     Ok(SpansView {
         spans: fakes.spans * MEMBERS,

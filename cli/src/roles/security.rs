@@ -1,0 +1,76 @@
+//! How a role protects its connections.
+
+use holdfast_env::{Env, Net, PlaintextPolicy};
+use holdfast_node::{ClusterKey, Tls, TlsOptions};
+use holdfast_types::Fault;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The options that all roles of a process share.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Security {
+    /// Never use or serve plaintext. A coordinator also requires authentication.
+    pub(crate) secure: bool,
+    /// A directory with the process's own certificates.
+    pub(crate) certs_dir: Option<String>,
+}
+
+impl Security {
+    /// Returns the options of a member with a process of its own: its key file makes it secure.
+    pub(crate) fn for_member(has_key: bool) -> Self {
+        Self {
+            secure: has_key,
+            certs_dir: None,
+        }
+    }
+
+    /// Sets up TLS for a role that is reached at these addresses (`host:port`).
+    pub(super) async fn tls(
+        &self,
+        env: &Env,
+        key: &ClusterKey,
+        addresses: &[&str],
+    ) -> Result<Tls, Fault> {
+        let hosts = addresses.iter().map(|address| host_of(address));
+        let is_any = |host: &str| host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+        let options = TlsOptions {
+            key: Some(key.clone()),
+            certs_dir: self.certs_dir.clone(),
+            hosts: hosts.filter(|host| !is_any(host)).map(Into::into).collect(),
+            ..TlsOptions::default()
+        };
+        Tls::start(env, options).await
+    }
+
+    /// Returns a new policy for the role.
+    pub(super) fn plaintext(&self) -> PlaintextPolicy {
+        match self.secure {
+            true => PlaintextPolicy::refused(),
+            false => PlaintextPolicy::allowed(),
+        }
+    }
+
+    /// Returns the network on which a worker reaches `mvcc` members.
+    pub(super) fn member_net(&self, tls: &Tls) -> Arc<dyn Net> {
+        match self.secure {
+            true => tls.net(PlaintextPolicy::refused()),
+            false => tls.lenient_net(),
+        }
+    }
+}
+
+/// Returns the network on which a client with this key file reaches members, only over TLS.
+pub(crate) async fn keyed_net(env: &Env, key_file: &str) -> Result<Arc<dyn Net>, Fault> {
+    let key = super::read_key(env, key_file).await?;
+    Ok(Tls::of_key(env, &key).net(PlaintextPolicy::refused()))
+}
+
+/// Whether only this machine reaches a listener's address (`ip:port`).
+pub(super) fn is_loopback(address: &str) -> bool {
+    (host_of(address).parse()).is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_matches(['[', ']'])
+}
