@@ -1,5 +1,6 @@
 //! The command line.
 
+mod access;
 mod backups;
 mod cert;
 mod collection;
@@ -16,6 +17,7 @@ mod times;
 mod user;
 mod words;
 
+pub(crate) use access::{AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand, TokenCommand};
 pub(crate) use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs,
 };
@@ -85,6 +87,9 @@ pub(crate) struct Globals {
     /// Print JSON instead of text: one document, or one a line for watches
     #[arg(long, global = true)]
     pub(crate) json: bool,
+
+    #[command(flatten)]
+    pub(crate) credentials: CredentialArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -118,7 +123,11 @@ pub(crate) enum Command {
     #[command(subcommand, alias = "certs", after_help = help::CERT)]
     Cert(CertCommand),
     /// Show the cluster, and until when each source is protected
-    Status,
+    Status {
+        /// Show instead who still comes without credentials, and which coordinators are open
+        #[arg(long)]
+        security: bool,
+    },
     /// Show what needs a person, and what helps
     #[command(after_help = help::HEALTH)]
     Health(HealthArgs),
@@ -137,7 +146,27 @@ pub(crate) enum Command {
     /// Stored URIs of stores: external connections
     #[command(subcommand, alias = "connections")]
     Connection(ConnectionCommand),
-    /// Users of the SQL port
+    /// Log in with a password, and keep a token in a profile
+    #[command(after_help = help::LOGIN)]
+    Login(LoginArgs),
+    /// Revoke the profile's token, and remove the profile
+    Logout,
+    /// Show who the cluster takes you for, and your roles
+    #[command(after_help = help::LOGIN)]
+    Whoami,
+    /// Grant, revoke and list the roles of users
+    #[command(subcommand, alias = "roles", after_help = help::ROLE)]
+    Role(RoleCommand),
+    /// Credentials for programs
+    #[command(subcommand, alias = "tokens", after_help = help::TOKEN)]
+    Token(TokenCommand),
+    /// The stores and KMS keys that users may name
+    #[command(subcommand, alias = "stores", after_help = help::STORE)]
+    Store(StoreCommand),
+    /// Show who did what
+    #[command(after_help = help::AUDIT)]
+    Audit(AuditArgs),
+    /// Add, change and drop users
     #[command(subcommand, alias = "users")]
     User(UserCommand),
     /// Add, remove and list coordinators
@@ -240,6 +269,13 @@ mod tests {
             "holdfast start --single --data-dir d --secure --certs-dir c",
             "holdfast mvcc serve --data-dir d --key-file k --certs-dir c",
             "holdfast bench tls --size-mib 8 --spans 100 --rounds 1",
+            "holdfast init --secure --key-file k --members 1=a:1",
+            "holdfast --key-file k status --security",
+            "holdfast job list --certs-dir c --user ann",
+            "holdfast start --single --data-dir d --audit-log -",
+            "holdfast token show ci",
+            "holdfast role show",
+            "holdfast audit list",
             "holdfast status --json",
             "holdfast health --json --max-age 36h",
             "holdfast health --nagios",
@@ -378,6 +414,11 @@ mod tests {
             "holdfast source add bank",
             "holdfast connection create vault",
             "holdfast user add",
+            "holdfast token create",
+            "holdfast token create --role boss",
+            "holdfast token create --role viewer --expires 0d",
+            "holdfast role grant ann operator",
+            "holdfast audit --since soon",
             "holdfast start --single --data-dir d --sql-addr a:1 --sql-cert c.pem",
             "holdfast start --single --data-dir d --sql-addr a:1 --sql-key k.pem",
             "holdfast start --single --data-dir d --sql-cert c.pem --sql-key k.pem",

@@ -1,6 +1,7 @@
 //! One file a command, or a family of commands.
 
 mod about;
+mod access;
 mod backup;
 mod backups;
 mod bench;
@@ -13,6 +14,7 @@ mod hold;
 mod job;
 mod keys;
 mod known_backups;
+mod login;
 mod mvcc;
 mod restore;
 mod schedule;
@@ -39,7 +41,15 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Config(command) => config::run(context, command),
         Command::Init(arguments) => cluster::init(context, arguments).await,
         Command::Cert(command) => cert::run(context, command),
-        Command::Status => cluster::status(context).await,
+        Command::Status { security: false } => cluster::status(context).await,
+        Command::Status { security: true } => access::security(context).await,
+        Command::Login(arguments) => login::login(context, arguments).await,
+        Command::Logout => login::logout(context).await,
+        Command::Whoami => login::whoami(context).await,
+        Command::Role(command) => access::role(context, command).await,
+        Command::Token(command) => access::token(context, command).await,
+        Command::Store(command) => access::store(context, command).await,
+        Command::Audit(arguments) => access::audit(context, arguments).await,
         Command::Health(arguments) => health::run(context, arguments).await,
         Command::Source(command) => source::run(context, command).await,
         Command::Connection(command) => connection::run(context, command).await,

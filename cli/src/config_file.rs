@@ -343,7 +343,7 @@ fn absolute(arg: &Arg, value: String, directory: &Path) -> String {
     // What lacks its path is left for clap to refuse.
     let has_path = |path: &str| !path.is_empty() && !path.starts_with('@');
     match (form, value.split_once('=')) {
-        ("DIR" | "FILE", _) if !value.is_empty() => from_here(&value),
+        ("DIR" | "FILE", _) if !value.is_empty() && value != "-" => from_here(&value),
         (form, Some((name, path))) if form.starts_with("NAME=DIR") && has_path(path) => {
             format!("{name}={}", from_here(path))
         }

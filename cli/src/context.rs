@@ -1,11 +1,12 @@
 //! What every command is given.
 
-use holdfast_client::{ClientOptions, GrpcClient};
+use holdfast_client::GrpcClient;
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault};
 use std::time::Duration;
 
-use crate::args::{CollectionArg, DEFAULT_COORDINATOR};
+use crate::args::{CollectionArg, CredentialArgs, DEFAULT_COORDINATOR};
+use crate::credentials::Connector;
 use crate::output::Output;
 use crate::server_identity::is_this_machine;
 
@@ -39,6 +40,10 @@ pub(crate) struct Context {
     pub(crate) output: Output,
     pub(crate) coordinators: Vec<String>,
     cluster: Cluster,
+    /// What the options and the environment say about the caller.
+    pub(crate) credentials: CredentialArgs,
+    /// An error here concerns only the commands that ask a cluster.
+    connector: Result<Connector, Fault>,
 }
 
 impl Context {
@@ -50,6 +55,8 @@ impl Context {
             _ => (named, Cluster::Named),
         };
         Self {
+            credentials: CredentialArgs::default(),
+            connector: Ok(Connector::anonymous(&env)),
             env,
             output,
             coordinators,
@@ -57,13 +64,36 @@ impl Context {
         }
     }
 
+    /// The coordinators that an option or the environment names.
+    pub(crate) fn named_coordinators(&self) -> &[String] {
+        match self.cluster {
+            Cluster::Named => &self.coordinators,
+            Cluster::Possible | Cluster::Absent => &[],
+        }
+    }
+
+    /// Reads the credentials. A profile also supplies the coordinators, unless some are named.
+    pub(crate) async fn choose_credentials(&mut self) {
+        if self.cluster == Cluster::Absent {
+            return;
+        }
+        let named = self.named_coordinators();
+        self.connector = Connector::choose(&self.env, &self.credentials, named).await;
+        let profile = self.connector.as_ref().ok().and_then(|it| it.profile.as_ref());
+        if let (Some(profile), Cluster::Possible) = (profile, self.cluster) {
+            self.coordinators = profile.coordinators.clone();
+            self.cluster = Cluster::Named;
+        }
+    }
+
+    /// Whether the command presents anything that identifies it.
+    pub(crate) fn has_identity(&self) -> bool {
+        self.connector.as_ref().is_ok_and(|it| it.has_identity)
+    }
+
     /// A client of the cluster.
     pub(crate) fn client(&self) -> Result<GrpcClient, Fault> {
-        GrpcClient::new(
-            self.env.clone(),
-            &self.coordinators,
-            ClientOptions::default(),
-        )
+        self.connector.clone()?.client(&self.coordinators)
     }
 
     /// Whether there is no cluster to ask. Where none was named, and none answers on this machine, a collection is read without one. It is not changed:

@@ -6,6 +6,7 @@ mod command_line;
 mod commands;
 mod config_file;
 mod context;
+mod credentials;
 mod demo;
 mod exit;
 mod follow;
@@ -14,6 +15,7 @@ mod local;
 mod one_shot;
 mod output;
 mod password;
+mod profile;
 mod roles;
 mod rows;
 mod server_address;
@@ -26,6 +28,7 @@ use holdfast_env::Env;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use args::Command;
 use context::Context;
 use exit::Exit;
 use output::Output;
@@ -39,7 +42,18 @@ fn main() -> ExitCode {
     let output = Output::new(cli.globals.json);
     // One thread and one LocalSet, as actix wants it; blocking work goes to tokio's pool.
     let exit = actix_rt::System::new().block_on(async move {
-        let context = Context::new(Env::system(), output, cli.globals.coordinator);
+        let mut context = Context::new(Env::system(), output, cli.globals.coordinator);
+        context.credentials = cli.globals.credentials;
+        if context.credentials.token.is_some() {
+            output.warning(
+                "other users of this machine can see a token in a command line: use HOLDFAST_TOKEN or --token-file",
+            );
+        }
+        context.credentials = context.credentials.with_environment();
+        // A worker must not join the cluster of a person's profile.
+        if !matches!(cli.command, Command::Start(_) | Command::Login(_)) {
+            Box::pin(context.choose_credentials()).await;
+        }
         match Box::pin(commands::run(&context, cli.command)).await {
             Ok(exit) => exit,
             Err(fault) => {

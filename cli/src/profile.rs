@@ -9,7 +9,7 @@ use std::path::Path;
 
 use crate::{roles, typed_line};
 
-/// The content of the file, which is TOML.
+/// The content of the file, which is JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Profile {
     /// The only addresses that the token is sent to.
@@ -36,7 +36,7 @@ impl Profile {
         let absolute = |name: &str| std::env::var(name).ok().filter(|it| it.starts_with('/'));
         let directory = absolute("XDG_CONFIG_HOME")
             .or_else(|| absolute("HOME").map(|home| format!("{home}/.config")))?;
-        Some(format!("{directory}/holdfast/profile.toml"))
+        Some(format!("{directory}/holdfast/profile.json"))
     }
 
     /// Reads the file. One that this user cannot see counts as absent: HOME may be somebody else's.
@@ -62,7 +62,7 @@ impl Profile {
         }
         let text = Secret::new(decode_text(path, bytes)?);
         // The parser's message could quote the token.
-        (toml::from_str(text.expose()).map(Some)).map_err(|_| unusable("it is damaged"))
+        (serde_json::from_str(text.expose()).map(Some)).map_err(|_| unusable("it is damaged"))
     }
 
     /// Replaces the file with one that only this user can read.
@@ -74,7 +74,7 @@ impl Profile {
         if let Some(directory) = Path::new(path).parent().and_then(Path::to_str) {
             roles::make_directory(env, directory).await?;
         }
-        let text = Secret::new(toml::to_string(self).map_err(|error| failed(error.to_string()))?);
+        let text = Secret::new(serde_json::to_string_pretty(self).map_err(|error| failed(error.to_string()))?);
         let written = env.disk.write_atomically(path, text.expose().as_bytes());
         written.map_err(|error| failed(error.to_string()))
     }

@@ -1,21 +1,23 @@
 //! Starting the roles of a process. Front-end commands see only `ControlApi`; this is where the binary is wired together.
 
+mod audit_log;
 mod security;
 mod signals;
 mod sources;
 
+pub(crate) use audit_log::audit_sink;
 pub(crate) use security::{Security, keyed_net};
 pub(crate) use signals::interrupted;
 
-use holdfast_client::{ControlApi, Verifiers};
+use holdfast_client::{ControlApi, Logins};
 use holdfast_collection::{StoreOptions, SystemStores};
 use holdfast_coordinator::{
-    Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
+    AuditSink, Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
 };
-use holdfast_env::Env;
+use holdfast_env::{Env, is_loopback};
 use holdfast_metrics::MetricsServer;
 use holdfast_mvcc::{MvccStore, ServeHandle, serve};
-use holdfast_node::ClusterKey;
+use holdfast_node::{ClusterKey, Tls};
 use holdfast_sql::{SqlOptions, SqlServer};
 use holdfast_types::{ErrorCode, Fault, Locality, Millis, NodeId, WorkerId};
 use holdfast_worker::{Worker, WorkerConfig, WorkerHandle};
@@ -30,6 +32,8 @@ use crate::typed_line;
 
 /// How long a node that is alone for good listens for others.
 const ALONE: Duration = Duration::from_millis(40);
+/// The time between two looks at a coordinator that is starting.
+const STATUS_AGAIN: Duration = Duration::from_millis(200);
 /// Free bytes below which such a node accepts no new work: its log is short.
 pub(crate) const RESERVE_ALONE: u64 = 64 << 20;
 
@@ -58,6 +62,8 @@ pub(crate) struct CoordinatorRole {
     pub(crate) security: Security,
     /// What it allows stores.
     pub(crate) stores: StoreOptions,
+    /// Where it also writes its audit entries.
+    pub(crate) audit_sink: Option<AuditSink>,
     /// A cluster of one, which initialises itself.
     pub(crate) alone: bool,
     /// Nobody else will ever belong to the cluster: there is no leader to wait for.
@@ -100,8 +106,9 @@ pub(crate) struct RunningCoordinator {
     pub(crate) address: String,
     /// What can be asked of it, without a wire in between.
     pub(crate) api: Arc<dyn ControlApi>,
-    /// What the passwords of users are checked against.
-    pub(crate) verifiers: Arc<dyn Verifiers>,
+    /// Lets in the callers of the SQL and metrics ports.
+    logins: Arc<dyn Logins>,
+    tls: Tls,
     handle: CoordinatorHandle,
 }
 
@@ -109,6 +116,28 @@ impl RunningCoordinator {
     /// Whether it leads its cluster, and takes workers on.
     pub(crate) fn is_leading(&self) -> bool {
         self.handle.is_leading()
+    }
+
+    /// Warns if other machines reach it without credentials. It knows that only once it has read
+    /// its log, so the warning may come after the start.
+    pub(crate) fn warn_if_open(&self, output: Output) {
+        if is_loopback(&self.address) {
+            return;
+        }
+        let (api, address) = (Arc::clone(&self.api), self.address.clone());
+        tokio::spawn(async move {
+            let status = loop {
+                match api.cluster_status().await {
+                    Ok(status) if !status.starting => break status,
+                    _ => tokio::time::sleep(STATUS_AGAIN).await,
+                }
+            };
+            if !status.authentication_required {
+                output.warning(&format!(
+                    "everybody who reaches {address} can copy and remove backups: start with --secure, or see `holdfast status --security`"
+                ));
+            }
+        });
     }
 
     /// Waits until it can serve no more, and tells why.
@@ -200,6 +229,8 @@ pub(crate) async fn start_coordinator(
     if !role.for_good {
         config.plaintext = role.security.plaintext();
     }
+    config.secure = role.security.secure;
+    config.audit_sink = role.audit_sink;
     if role.alone {
         config.bootstrap = Bootstrap::Init(Vec::new());
     }
@@ -209,7 +240,8 @@ pub(crate) async fn start_coordinator(
     Ok(RunningCoordinator {
         address: handle.address().to_owned(),
         api: Arc::new(handle.api()),
-        verifiers: Arc::new(handle.api()),
+        logins: Arc::new(handle.api()),
+        tls,
         handle,
     })
 }
@@ -220,9 +252,9 @@ pub(crate) async fn start_sql(
     options: SqlOptions,
     coordinator: &RunningCoordinator,
 ) -> Result<SqlServer, Fault> {
-    let api = Arc::clone(&coordinator.api);
-    let verifiers = Arc::clone(&coordinator.verifiers);
-    SqlServer::start(options, env.clone(), api, verifiers).await
+    let tls = Some(coordinator.tls.clone());
+    let options = SqlOptions { tls, ..options };
+    SqlServer::start(options, env.clone(), Arc::clone(&coordinator.logins)).await
 }
 
 /// Shows Prometheus what a coordinator knows.
@@ -231,7 +263,11 @@ pub(crate) async fn start_metrics(
     listen: &str,
     coordinator: &RunningCoordinator,
 ) -> Result<MetricsServer, Fault> {
-    MetricsServer::start(listen, env.clone(), Arc::clone(&coordinator.api)).await
+    let env = Env {
+        net: coordinator.tls.http_net(),
+        ..env.clone()
+    };
+    MetricsServer::start(listen, env, Arc::clone(&coordinator.logins)).await
 }
 
 /// Starts a worker.
@@ -276,7 +312,7 @@ impl RunningMember {
     /// Warns if other machines reach it, for a member that serves clients without the key.
     pub(crate) fn warn_if_exposed(&self, output: Output, flag: &str) {
         let address = self.0.address();
-        if !security::is_loopback(address) {
+        if !is_loopback(address) {
             output.warning(&format!(
                 "everybody who reaches {address} can read and change this member: start it with {flag}"
             ));

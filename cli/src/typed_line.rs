@@ -69,6 +69,9 @@ pub(crate) fn without_secrets(word: &str) -> String {
     {
         return format!("{option}={}", without_secrets(value));
     }
+    if word.starts_with(holdfast_client::TOKEN_PREFIX) {
+        return "…".to_owned();
+    }
     if let Ok(uri) = word.parse::<CollectionUri>() {
         return match uri.secrets().next() {
             Some(_) => uri.redacted(),

@@ -3,6 +3,7 @@
 //! Field names are those of `proto/holdfast/v1/control.proto`. Ids of jobs and holds are strings, because they exceed what many
 //! JSON readers take for an integer; what is empty in the protocol is null.
 
+mod access;
 mod backups;
 mod check;
 mod cluster;
@@ -19,6 +20,7 @@ mod user;
 
 use holdfast_types::AsOf;
 
+pub(crate) use access::{allowed_stores_text, audit_text, caller_text, grants_text, security_text, tokens_text};
 pub(crate) use backups::{ChainsView, ExpiryView, ShownChainView};
 pub(crate) use check::{CheckView, DryRunView};
 pub(crate) use cluster::{MembersView, SettingsView, StatusView, WorkersView};

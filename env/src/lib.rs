@@ -26,7 +26,7 @@ pub use entropy::Entropy;
 pub use log_limit::LogLimit;
 pub use memory_disk::MemoryDisk;
 pub use net::{Connection, Listener, Net, Socket};
-pub use peer::{Identity, PeerIdentity, PlaintextPolicy};
+pub use peer::{Identity, PeerIdentity, PlaintextPolicy, is_loopback};
 pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet};
 #[cfg(feature = "redb")]
 pub use redb_backend::RedbFile;

@@ -3,6 +3,15 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+/// Whether an address (`host:port`) leads only to this machine.
+#[must_use]
+pub fn is_loopback(address: &str) -> bool {
+    match address.parse::<std::net::SocketAddr>() {
+        Ok(address) => address.ip().to_canonical().is_loopback(),
+        Err(_) => matches!(address.rsplit_once(':'), Some(("localhost", _))),
+    }
+}
+
 /// What the other end of a connection has proved about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Identity {

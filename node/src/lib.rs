@@ -11,5 +11,5 @@ pub use logging::{LogFormat, init_logging};
 pub use password::verifier_of;
 pub use supervisor::{Backoff, Busy, Supervised, supervise};
 pub use tls::{
-    CertificateInfo, NODE_USER, NewCertificate, OwnAuthority, Tls, TlsOptions, authority_of,
+    CertificateInfo, NODE_USER, NewCertificate, OwnAuthority, Tls, TlsOptions, authority_of, client_identity, presented_authority,
 };

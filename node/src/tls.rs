@@ -7,6 +7,7 @@
 mod authority;
 mod errors;
 mod files;
+mod fronts;
 mod info;
 mod net;
 mod own;
@@ -17,6 +18,7 @@ mod socket;
 mod tests;
 
 pub use authority::authority_of;
+pub use fronts::{client_identity, presented_authority};
 pub use info::CertificateInfo;
 pub use own::{NewCertificate, OwnAuthority};
 
@@ -53,6 +55,8 @@ pub struct TlsOptions {
     pub user: Option<String>,
     /// A file with further authorities that may sign the certificates of servers.
     pub ca_file: Option<String>,
+    /// The same, as the content of such a file.
+    pub ca_pem: Option<String>,
     /// Host names and addresses for the certificate that the process issues itself. Only other
     /// programs' clients need them. Those of the loopback interface are always included.
     pub hosts: Vec<String>,

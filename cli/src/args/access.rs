@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use holdfast_types::{Millis, Role, Secret, SourceName};
 use std::convert::Infallible;
 
-use super::times;
+use super::{CollectionArg, times};
 
 /// How a command proves who it is. Every command takes these options, so only the help of `login`
 /// and `whoami` describes them. `crate::credentials` reads their environment variables.
@@ -106,7 +106,7 @@ pub(crate) enum RoleCommand {
 #[derive(Debug, Args)]
 pub(crate) struct AllowedStoreArgs {
     /// external://NAME, or a URI without credentials; it covers everything below its path
-    pub(crate) prefix: String,
+    pub(crate) prefix: CollectionArg,
     /// Only for roles that cover this source
     #[arg(long, value_name = "NAME")]
     pub(crate) source: Option<SourceName>,

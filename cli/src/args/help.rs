@@ -31,7 +31,6 @@ const GROUPS: [(&str, &[&str]); 3] = [
             "job",
             "hold",
             "connection",
-            "user",
             "member",
             "worker",
             "setting",
@@ -51,6 +50,9 @@ const GROUPS: [(&str, &[&str]); 3] = [
         ],
     ),
 ];
+
+/// The commands about access. They share a line, so that the help still fits one screen.
+const ACCESS: [&str; 8] = ["login", "logout", "whoami", "user", "role", "token", "store", "audit"];
 
 const START: &str = "\
 Start with:
@@ -128,6 +130,55 @@ Examples:
   holdfast schedule create shop INTO 's3://bucket/shop?AUTH=implicit' --recurring @hourly
   holdfast schedule list";
 
+pub(super) const LOGIN: &str = "\
+Every command takes these options, which win over the profile:
+  --key-file FILE    HOLDFAST_KEY_FILE    the cluster key: you are root
+  --token-file FILE  HOLDFAST_TOKEN_FILE  a token; or HOLDFAST_TOKEN
+  --user NAME        HOLDFAST_USER        with HOLDFAST_PASSWORD_FILE, or with
+  --certs-dir DIR    HOLDFAST_CERTS_DIR   ca.crt and client.NAME.crt and .key
+  --ca-file FILE     HOLDFAST_CA_FILE     the cluster's certificate authority
+
+The profile is ~/.config/holdfast/profile.json, or the file in HOLDFAST_PROFILE.
+
+Examples:
+  holdfast login ann --coordinator backup1:7420,backup2:7420 --ca-file ca.crt
+  holdfast whoami
+  holdfast whoami --key-file /etc/holdfast/cluster.key
+  holdfast logout";
+
+pub(super) const ROLE: &str = "\
+Roles:
+  viewer    sees jobs, schedules and metrics; every other role includes it
+  operator  backs up, and controls backups and schedules
+  restorer  restores and reads backups
+  admin     does everything
+
+Examples:
+  holdfast role grant operator ann
+  holdfast role grant restorer bob --source shop
+  holdfast role revoke restorer bob --source shop
+  holdfast role list";
+
+pub(super) const TOKEN: &str = "\
+A program gives its token in HOLDFAST_TOKEN, or in the file HOLDFAST_TOKEN_FILE.
+
+Examples:
+  holdfast token create nightly --role operator --source shop --expires 90d
+  holdfast token list
+  holdfast token revoke nightly";
+
+pub(super) const STORE: &str = "\
+Examples:
+  holdfast store allow external://vault
+  holdfast store allow 's3://bucket/shop?AUTH=implicit' --source shop
+  holdfast store list";
+
+pub(super) const AUDIT: &str = "\
+Examples:
+  holdfast audit --since 36h
+  holdfast audit --by ann --action SubmitRestore
+  holdfast audit --result denied --limit 1000 --json";
+
 /// The command line as it is typed.
 pub(crate) fn command() -> Command {
     let command = Cli::command();
@@ -146,6 +197,7 @@ fn template(command: &Command) -> String {
             text.push_str(&format!("  {name:<12}{about}\n"));
         }
     }
+    text.push_str(&format!("Access:\n  {}\n", ACCESS.join(", ")));
     format!("{text}\nOptions:\n{{options}}\n\n{START}")
 }
 
@@ -159,9 +211,10 @@ mod tests {
         let help = command.render_help().to_string();
         for subcommand in Cli::command().get_subcommands() {
             let line = format!("\n  {} ", subcommand.get_name());
-            let is_there = help.contains(&line);
+            let is_there = help.contains(&line) || ACCESS.contains(&subcommand.get_name());
             assert_eq!(is_there, !subcommand.is_hide_set(), "{line}: {help}");
         }
+        assert!(help.contains(&ACCESS.join(", ")), "{help}");
         assert!(help.lines().count() <= 50, "{help}");
         for line in help.lines() {
             assert!(line.chars().count() <= 80, "{line}");
@@ -172,7 +225,7 @@ mod tests {
     #[test]
     fn every_example_is_understood() {
         let texts = [
-            START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE,
+            START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN, ROLE, TOKEN, STORE, AUDIT,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

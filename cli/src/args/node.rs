@@ -125,7 +125,7 @@ pub(crate) struct StartArgs {
     /// Where the coordinator listens for SQL, as PostgreSQL's clients speak it; port 0 takes a free one. Nowhere if left out
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) sql_addr: Option<String>,
-    /// Let everybody who connects from this machine run SQL, under any name and without a password; all others need a user's password
+    /// Let everybody who connects from this machine run SQL, under any name and without a password, until authentication is required
     #[arg(long, requires = "sql_addr")]
     pub(crate) sql_trust_loopback: bool,
     /// The certificate, as PEM, that SQL is encrypted with; it is read again when it changes
@@ -137,9 +137,12 @@ pub(crate) struct StartArgs {
     /// Let users of other machines run SQL without encryption: whoever is on the way reads and changes statements, URIs with secrets among them
     #[arg(long, requires = "sql_addr")]
     pub(crate) sql_allow_plaintext: bool,
-    /// Where the coordinator shows Prometheus, at /metrics, how the cluster is; to everybody who asks. Port 0 takes a free one. Nowhere if left out
+    /// Where the coordinator shows Prometheus, at /metrics, how the cluster is. Port 0 takes a free one. Nowhere if left out
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) metrics_addr: Option<String>,
+    /// Also append this coordinator's audit entries to a file, as JSON lines; `-` is stderr
+    #[arg(long, value_name = "FILE")]
+    pub(crate) audit_log: Option<String>,
     /// Log as JSON lines
     #[arg(long)]
     pub(crate) log_json: bool,
@@ -150,11 +153,15 @@ pub(crate) struct InitArgs {
     /// All coordinators of the new cluster; the one that is asked, alone, if left out
     #[arg(long, value_name = "ID=HOST:PORT", value_delimiter = ',')]
     pub(crate) members: Vec<NodeAddress>,
-    /// Make a new cluster key file at this path, and nothing else
-    #[arg(long, value_name = "FILE", conflicts_with = "members")]
+    /// Require authentication from the start
+    #[arg(long)]
+    pub(crate) secure: bool,
+    /// Alone: make a new cluster key file at this path, and nothing else. With --members or
+    /// --secure: the cluster key to authenticate with
+    #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<String>,
     /// A collection, which other programs want to have prepared
-    #[arg(hide = true, conflicts_with_all = ["members", "key_file"])]
+    #[arg(hide = true, conflicts_with_all = ["members", "key_file", "secure"])]
     pub(crate) collection: Option<CollectionArg>,
 }
 

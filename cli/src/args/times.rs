@@ -33,6 +33,16 @@ pub(super) fn age(text: &str) -> Result<Millis, Fault> {
     })
 }
 
+/// Reads an age or a time, and returns the time in RFC 3339.
+pub(super) fn since(text: &str) -> Result<String, Fault> {
+    let time = match Age::read(text.strip_prefix('-').unwrap_or(text))? {
+        Some(Age(age)) => Some(now().minus(age)),
+        None => Zone::of_machine().read(text, now())?,
+    };
+    let message = "write an age such as 36h, or a time such as 2026-11-24 08:00";
+    (time.map(|time| time.to_string())).ok_or_else(|| Fault::new(ErrorCode::InvalidArgument, message))
+}
+
 /// Reads when a schedule runs first.
 pub(super) fn first_run(text: &str) -> Result<String, Fault> {
     Zone::of_machine().first_run(text, now())

@@ -1,4 +1,4 @@
-//! Arguments about users of the SQL port.
+//! Arguments about users.
 
 use clap::{Args, Subcommand};
 
@@ -14,12 +14,12 @@ pub(crate) struct UserArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// Make a user, who can then run SQL from any machine
+    /// Make a user; `holdfast role grant` gives it rights
     #[command(alias = "create")]
     Add(UserArgs),
-    /// Give a user another password; sessions that are open go on
+    /// Give a user another password, which ends the user's logins and sessions
     Password(UserArgs),
-    /// Forget a user; sessions that are open go on
+    /// Forget a user, which ends the user's logins and sessions
     #[command(aliases = ["rm", "remove", "delete"])]
     Drop {
         /// The user's name

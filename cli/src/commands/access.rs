@@ -5,7 +5,7 @@ use holdfast_types::Fault;
 use serde_json::json;
 
 use super::{only, shown};
-use crate::args::{AuditArgs, CollectionArg, RoleCommand, StoreCommand, TokenCommand};
+use crate::args::{AuditArgs, RoleCommand, StoreCommand, TokenCommand};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::views::{allowed_stores_text, audit_text, grants_text, security_text, tokens_text};
@@ -99,10 +99,7 @@ pub(super) async fn store(context: &Context, command: StoreCommand) -> Result<Ex
             return Ok(Exit::Ok);
         }
     };
-    let prefix = match arguments.prefix.contains("://") {
-        true => arguments.prefix,
-        false => arguments.prefix.parse::<CollectionArg>()?.uri_for_cluster()?,
-    };
+    let prefix = arguments.prefix.uri_for_cluster()?;
     let request = v1::AllowedStore {
         prefix,
         source: shown(arguments.source),

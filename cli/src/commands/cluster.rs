@@ -41,7 +41,8 @@ struct SetView {
 }
 
 pub(super) async fn init(context: &Context, arguments: InitArgs) -> Result<Exit, Fault> {
-    if let Some(path) = arguments.key_file {
+    let initialises = arguments.secure || !arguments.members.is_empty();
+    if let Some(path) = arguments.key_file.filter(|_| !initialises) {
         return make_key(context, path).await;
     }
     if let Some(collection) = arguments.collection {
@@ -61,6 +62,7 @@ pub(super) async fn init(context: &Context, arguments: InitArgs) -> Result<Exit,
         return Ok(Exit::Ok);
     }
     let request = v1::InitClusterRequest {
+        secure: arguments.secure,
         members: arguments
             .members
             .into_iter()

@@ -1,5 +1,6 @@
 //! `holdfast sql`.
 
+use holdfast_client::ControlApi;
 use holdfast_env::decode_text;
 use holdfast_sql::{SqlConsole, SqlEvent};
 use holdfast_types::{ErrorCode, Fault};
@@ -26,7 +27,14 @@ pub(super) async fn run(
         false => execute.join(";\n"),
     };
     let api = Arc::new(context.client()?);
-    let mut console = SqlConsole::new(api, context.env.clone(), source);
+    let mut console = SqlConsole::new(Arc::clone(&api) as _, context.env.clone(), source);
+    // Release 0.1.0 has no such call. Any other error comes back with the first statement.
+    if context.has_identity()
+        && let Ok(caller) = api.who_am_i().await
+        && !caller.name.is_empty()
+    {
+        console.set_user(caller.name);
+    }
     let cancelled = CancellationToken::new();
     let interrupted = async {
         crate::roles::interrupted().await;

@@ -69,6 +69,9 @@ pub(super) fn check(arguments: &StartArgs) -> Result<(), Fault> {
             "a worker does not listen for SQL, and shows no metrics: coordinators do",
         )
         .hint("give --sql-addr and --metrics-addr to a process with a coordinator"));
+    } else if arguments.audit_log.is_some() {
+        return Err(Fault::new(ErrorCode::InvalidArgument, "a worker has no audit log")
+            .hint("give --audit-log to a process with a coordinator"));
     }
     match arguments.key_file.is_some() || arguments.single {
         true => Ok(()),
@@ -105,6 +108,7 @@ async fn start(
         running.members.push(member);
     }
     if arguments.single || arguments.role != NodeRole::Worker {
+        let audit_log = arguments.audit_log.as_deref();
         let role = CoordinatorRole {
             node: arguments.node_id,
             listen: arguments.listen.clone(),
@@ -113,11 +117,13 @@ async fn start(
             key_file: key_file.clone(),
             security: security.clone(),
             stores: stores.clone(),
+            audit_sink: audit_log.map(|path| roles::audit_sink(path, context.output)).transpose()?,
             alone: arguments.single,
             for_good: false,
         };
         let coordinator = roles::start_coordinator(env, role).await?;
         let coordinator = running.coordinator.insert(coordinator);
+        coordinator.warn_if_open(context.output);
         if let Some(options) = sql_options(&arguments) {
             running.sql = Some(roles::start_sql(env, options, coordinator).await?);
         }

@@ -65,11 +65,6 @@ pub(crate) async fn keyed_net(env: &Env, key_file: &str) -> Result<Arc<dyn Net>,
     Ok(Tls::of_key(env, &key).net(PlaintextPolicy::refused()))
 }
 
-/// Whether only this machine reaches a listener's address (`ip:port`).
-pub(super) fn is_loopback(address: &str) -> bool {
-    (host_of(address).parse()).is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
-
 fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.trim_matches(['[', ']'])

@@ -5,6 +5,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use std::io;
 
 use super::TlsOptions;
+use super::files::GIVEN_AUTHORITY;
 
 const CHECK_CLOCKS: &str = "check the clocks of both machines, and renew an expired certificate";
 
@@ -89,6 +90,7 @@ fn trusted(options: &TlsOptions) -> String {
     let all: Vec<String> = key
         .chain(directory)
         .chain(options.ca_file.clone())
+        .chain(options.ca_pem.iter().map(|_| GIVEN_AUTHORITY.to_owned()))
         .collect();
     all.join(" or ")
 }

@@ -13,6 +13,9 @@ use zeroize::Zeroizing;
 use super::info::CertificateInfo;
 use super::{NODE_USER, TlsOptions};
 
+/// What messages call [`TlsOptions::ca_pem`].
+pub(super) const GIVEN_AUTHORITY: &str = "the authority of this command or its login";
+
 /// The content of the files that [`TlsOptions`] names.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct CertificateFiles {
@@ -78,6 +81,10 @@ impl CertificateFiles {
         if let Some(path) = &options.ca_file {
             files.server_authorities.push(PemFile::read(disk, path)?);
         }
+        files.server_authorities.extend(options.ca_pem.iter().map(|text| PemFile {
+            path: GIVEN_AUTHORITY.to_owned(),
+            text: Zeroizing::new(text.clone()),
+        }));
         let Some(directory) = &options.certs_dir else {
             return Ok(files);
         };

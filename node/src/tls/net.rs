@@ -30,6 +30,8 @@ pub(super) struct TlsNet {
     /// Whether a server of another cluster counts as one without TLS.
     is_lenient: bool,
     fallbacks: LogLimit,
+    /// The ALPN name of what its listeners serve, if that is not gRPC.
+    protocol: Option<&'static [u8]>,
 }
 
 impl TlsNet {
@@ -39,6 +41,14 @@ impl TlsNet {
             plaintext,
             is_lenient: false,
             fallbacks: LogLimit::default(),
+            protocol: None,
+        }
+    }
+
+    pub(super) fn serving(tls: Tls, protocol: &'static [u8]) -> Self {
+        Self {
+            protocol: Some(protocol),
+            ..Self::new(tls, PlaintextPolicy::refused())
         }
     }
 
@@ -111,6 +121,7 @@ impl Net for TlsNet {
             inner: self.tls.0.env.net.listen(address).await?,
             tls: self.tls.clone(),
             failures: Arc::default(),
+            protocol: self.protocol,
         }))
     }
 }
@@ -120,6 +131,7 @@ struct TlsListener {
     inner: Box<dyn Listener>,
     tls: Tls,
     failures: Arc<LogLimit>,
+    protocol: Option<&'static [u8]>,
 }
 
 #[async_trait]
@@ -136,9 +148,9 @@ impl Listener for TlsListener {
         let mut connection = self.inner.accept().await?;
         let (tls, failures) = (self.tls.clone(), Arc::clone(&self.failures));
         let (socket, peer) = (connection.socket, connection.peer.clone());
-        let identity = connection.identity.clone();
+        let (identity, protocol) = (connection.identity.clone(), self.protocol);
         connection.socket = Box::new(GuardedSocket::Opening(Box::pin(async move {
-            let opening = open(&tls, socket, &identity);
+            let opening = open(&tls, socket, &identity, protocol);
             let opened = tokio::time::timeout(HANDSHAKE_TIMEOUT, opening).await?;
             if let Some(error) = opened.as_ref().err().and_then(tls_error)
                 && let Some(times) = failures.count(tls.0.env.clock.monotonic())
@@ -157,6 +169,7 @@ async fn open(
     tls: &Tls,
     mut socket: Box<dyn Socket>,
     identity: &PeerIdentity,
+    protocol: Option<&[u8]>,
 ) -> io::Result<OpenSocket> {
     let first = socket.read_u8().await?;
     if first != HANDSHAKE_RECORD {
@@ -164,7 +177,10 @@ async fn open(
         return Ok(OpenSocket::new(socket, Condition::None).after(first));
     }
     let (settings, generation) = tls.settings();
-    let config = settings.server.clone().ok_or(io::ErrorKind::Unsupported)?;
+    let mut config = settings.server.clone().ok_or(io::ErrorKind::Unsupported)?;
+    if let Some(protocol) = protocol {
+        Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
+    }
     let mut fed = Ok(0);
     let accepting = TlsAcceptor::from(config).accept_with(socket, |connection| {
         fed = connection.read_tls(&mut [first].as_slice());

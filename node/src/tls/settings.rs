@@ -28,6 +28,8 @@ pub(super) struct Settings {
     pub(super) client: Arc<ClientConfig>,
     /// `None` for a client, which has no certificate to serve with.
     pub(super) server: Option<Arc<ServerConfig>>,
+    /// The certificate that `server` shows to other programs.
+    pub(super) server_certificate: Option<CertificateDer<'static>>,
     /// Whether servers may have a certificate from an authority in a file.
     pub(super) trusts_files: bool,
     authorities: Vec<TrustAnchor<'static>>,
@@ -79,6 +81,7 @@ impl Settings {
         // A resumed session would skip the check against the authorities that are trusted now.
         client.resumption = Resumption::disabled();
 
+        let shown = choice(&files.server)?.choose(false);
         let server = match clients.is_empty() {
             true => None,
             false => Some(server(
@@ -91,6 +94,7 @@ impl Settings {
         Ok(Self {
             client: Arc::new(client),
             server,
+            server_certificate: shown.and_then(|shown| shown.cert.first().cloned()),
             trusts_files: !files.server_authorities.is_empty(),
             authorities,
         })

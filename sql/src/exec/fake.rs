@@ -552,6 +552,82 @@ impl ControlApi for FakeCluster {
         unexpected()
     }
 
+    async fn grant_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        self.note(("grant", request.user, request.role, request.source));
+        Ok(v1::RoleResponse::default())
+    }
+
+    async fn revoke_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        let no_op = request.user != "ann";
+        self.note(("revoke", request.user, request.role, request.source));
+        Ok(v1::RoleResponse { no_op })
+    }
+
+    async fn list_grants(&self, _: v1::ListGrantsRequest) -> Result<v1::ListGrantsResponse, Fault> {
+        let grants = ["", "bank", "shop"].map(|source| v1::UserGrant {
+            source: source.to_owned(),
+            ..v1::UserGrant::default()
+        });
+        let grants = grants.to_vec();
+        Ok(v1::ListGrantsResponse { grants })
+    }
+
+    async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::NewToken, Fault> {
+        self.note(request);
+        Ok(v1::NewToken::default())
+    }
+
+    async fn list_tokens(&self) -> Result<v1::ListTokensResponse, Fault> {
+        let tokens = vec![v1::Token::default()];
+        Ok(v1::ListTokensResponse { tokens })
+    }
+
+    async fn revoke_token(&self, _: &str) -> Result<(), Fault> {
+        Err(Fault::new(ErrorCode::NotFound, "there is none"))
+    }
+
+    async fn login(&self, _: v1::LoginRequest) -> Result<v1::NewToken, Fault> {
+        unexpected()
+    }
+
+    async fn who_am_i(&self) -> Result<v1::Caller, Fault> {
+        Ok(v1::Caller {
+            name: "token:ci".to_owned(),
+            ..v1::Caller::default()
+        })
+    }
+
+    async fn allow_store(&self, _: v1::AllowedStore) -> Result<v1::AllowStoreResponse, Fault> {
+        Ok(v1::AllowStoreResponse::default())
+    }
+
+    async fn disallow_store(&self, _: v1::AllowedStore) -> Result<v1::AllowStoreResponse, Fault> {
+        Ok(v1::AllowStoreResponse { no_op: true })
+    }
+
+    async fn list_allowed_stores(&self) -> Result<v1::ListAllowedStoresResponse, Fault> {
+        let stores = vec![v1::AllowedStore::default()];
+        Ok(v1::ListAllowedStoresResponse { stores })
+    }
+
+    /// The log has the entries 1 to 2500.
+    async fn list_audit(&self, request: v1::ListAuditRequest) -> Result<v1::ListAuditResponse, Fault> {
+        let end = if request.before == 0 { 2501 } else { request.before };
+        let first = end.saturating_sub(request.limit.into()).max(1);
+        let entries = (first..end).rev().map(|id| v1::AuditEntry {
+            id,
+            ..v1::AuditEntry::default()
+        });
+        Ok(v1::ListAuditResponse {
+            entries: entries.collect(),
+            next: if first == 1 { 0 } else { first },
+        })
+    }
+
+    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
+        unexpected()
+    }
+
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault> {
         self.note(("set_setting", name, value));
         Ok(())

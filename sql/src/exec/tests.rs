@@ -1,5 +1,6 @@
 //! Statements against a cluster that remembers what it was asked.
 
+mod access;
 mod connections;
 mod encryption;
 mod expiry;

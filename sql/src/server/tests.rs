@@ -45,10 +45,8 @@ impl Scene {
 
     async fn start_in(env: Env, options: SqlOptions) -> Self {
         let cluster = Arc::new(FakeCluster::new());
-        let users = Arc::new(FakeUsers::default());
-        let api = Arc::clone(&cluster) as Arc<dyn holdfast_client::ControlApi>;
-        let verifiers = Arc::clone(&users) as Arc<dyn holdfast_client::Verifiers>;
-        let server = SqlServer::start(options, env.clone(), api, verifiers).await;
+        let users = Arc::new(FakeUsers::new(Arc::clone(&cluster)));
+        let server = SqlServer::start(options, env.clone(), Arc::clone(&users) as _).await;
         Self {
             cluster,
             users,

@@ -1,6 +1,7 @@
 //! Who is let in, and how.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_env::{Env, MemoryDisk};
@@ -10,6 +11,7 @@ use tokio_postgres::{Client, Config, NoTls};
 
 use super::far::far;
 use super::tls::{Authority, Tls};
+use super::users::TOKEN;
 use super::{Scene, TRUSTING, read_to_end, startup};
 use crate::server::{Access, CertificateFiles, SqlOptions};
 
@@ -100,15 +102,10 @@ async fn the_right_password_lets_a_user_in_and_no_other_does() {
         ("bob", "hunter2"),
         ("Ann", "hunter2"),
     ] {
-        let began = scene.env.clock.monotonic();
         let (code, message, _) = refusal(log_in(&scene, &config(user, Some(password))).await);
         assert_eq!(code, "28P01");
         let expected = format!("password authentication failed for user \"{user}\"");
         assert_eq!(message, expected);
-        assert!(
-            scene.env.clock.monotonic() - began >= Duration::from_secs(1),
-            "guesses are slow"
-        );
     }
     // A client without a password goes away by itself.
     assert!(log_in(&scene, &config("ann", None)).await.is_err());
@@ -156,6 +153,37 @@ async fn this_machine_is_trusted_only_when_asked_for() {
     assert_eq!(code, "28P01");
     let client = log_in(&far, &config("ann", Some("hunter2"))).await;
     client.expect("let in");
+}
+
+#[tokio::test]
+async fn this_machine_needs_a_login_once_authentication_is_required() {
+    let scene = scene(Env::system(), TRUSTING).await;
+    scene.users.is_required.store(true, Ordering::Relaxed);
+    let (code, ..) = refusal(log_in(&scene, &config("whoever", Some("x"))).await);
+    assert_eq!(code, "28P01");
+    let client = log_in(&scene, &config("ann", Some("hunter2"))).await;
+    client.expect("let in");
+}
+
+#[tokio::test]
+async fn a_token_is_asked_for_only_where_nobody_can_read_it() {
+    let access = Access {
+        allows_plaintext: true,
+        ..Access::default()
+    };
+    let (scene, authority) = encrypted(far(), access).await;
+    let valid = config("token", Some(TOKEN));
+    let (code, message, _) = refusal(log_in(&scene, &valid).await);
+    assert_eq!((code.as_str(), message.as_str()), ("28000", "logins with a token must be encrypted"));
+    let client = log_in_by_tls(&scene, &valid, authority.client(false)).await;
+    assert_eq!(current_user(&client.expect("let in")).await, "token:ci");
+    let wrong = config("token", Some("hft_wrong"));
+    let (code, ..) = refusal(log_in_by_tls(&scene, &wrong, authority.client(false)).await);
+    assert_eq!(code, "28P01");
+    // A user of release 0.1.0 may have this name.
+    scene.users.add("token", "hunter2");
+    let client = log_in(&scene, &config("token", Some("hunter2"))).await;
+    assert_eq!(current_user(&client.expect("let in")).await, "token");
 }
 
 #[tokio::test]

@@ -1,15 +1,25 @@
 //! Users in memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
-use holdfast_client::{Credential, Verifiers};
+use holdfast_client::{ControlApi, Credential, Credentials, Logins, Origin, Proof};
 use holdfast_types::{ErrorCode, Fault, ScramVerifier};
 
-/// Users by name; a verifier that is missing cannot be read now.
-#[derive(Debug, Default)]
-pub(super) struct FakeUsers(Mutex<BTreeMap<String, Option<ScramVerifier>>>);
+use crate::exec::fake::FakeCluster;
+
+/// The only valid token.
+pub(super) const TOKEN: &str = "hft_valid";
+
+#[derive(Debug)]
+pub(super) struct FakeUsers {
+    /// Users by name; a verifier that is missing cannot be read now.
+    users: Mutex<BTreeMap<String, Option<ScramVerifier>>>,
+    pub(super) is_required: AtomicBool,
+    cluster: Arc<FakeCluster>,
+}
 
 fn verifier(password: &str) -> ScramVerifier {
     let text = postgres_protocol::password::scram_sha_256(password.as_bytes());
@@ -17,8 +27,16 @@ fn verifier(password: &str) -> ScramVerifier {
 }
 
 impl FakeUsers {
+    pub(super) fn new(cluster: Arc<FakeCluster>) -> Self {
+        Self {
+            users: Mutex::default(),
+            is_required: AtomicBool::default(),
+            cluster,
+        }
+    }
+
     fn put(&self, user: &str, verifier: Option<ScramVerifier>) {
-        let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
         users.insert(user.to_owned(), verifier);
     }
 
@@ -32,9 +50,26 @@ impl FakeUsers {
 }
 
 #[async_trait]
-impl Verifiers for FakeUsers {
+impl Logins for FakeUsers {
+    fn requires_authentication(&self) -> bool {
+        self.is_required.load(Ordering::Relaxed)
+    }
+
+    async fn log_in(&self, _: Origin, proof: Proof) -> Result<Arc<dyn ControlApi>, Fault> {
+        let is_valid = match proof {
+            Proof::Scram { matched, .. } => matched.is_some(),
+            Proof::Credentials(Credentials::Token(token)) => token.expose() == TOKEN,
+            Proof::Trusted => true,
+            _ => false,
+        };
+        match is_valid {
+            true => Ok(Arc::clone(&self.cluster) as _),
+            false => Err(Fault::new(ErrorCode::Unauthenticated, "wrong")),
+        }
+    }
+
     async fn credential(&self, user: &str) -> Result<Option<Credential>, Fault> {
-        let users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
         if users.is_empty() {
             return Ok(None);
         }
