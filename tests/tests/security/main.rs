@@ -1,0 +1,3 @@
+//! Identities, encryption and rights, with real processes.
+
+mod certs;
