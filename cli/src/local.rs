@@ -80,6 +80,7 @@ impl Nodes {
                 key_file: key_file.clone(),
                 security: Security::default(),
                 stores: StoreOptions::default(),
+                audit_sink: None,
                 alone: true,
                 for_good: true,
             },

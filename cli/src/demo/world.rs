@@ -214,6 +214,7 @@ impl World {
             key_file: self.key_file.clone(),
             security: Security::default(),
             stores: holdfast_collection::StoreOptions::default(),
+            audit_sink: None,
             alone: false,
             for_good: false,
         };

@@ -186,6 +186,7 @@ async fn start_coordinator(
         key_file: key_file.to_owned(),
         security: Security::default(),
         stores: holdfast_collection::StoreOptions::default(),
+        audit_sink: None,
         alone: true,
         for_good: false,
     };
