@@ -48,6 +48,7 @@ pub fn run(arguments: &[&str]) -> Output {
 pub fn run_with(arguments: &[&str], input: &str) -> Output {
     let mut child = Command::new(holdfast_binary())
         .args(arguments)
+        .env("HOLDFAST_PROFILE", "")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -81,6 +82,8 @@ pub fn type_line(directory: &Path, line: &str) -> Output {
         .env("HOLDFAST_COORDINATOR", "")
         .env("HOME", directory)
         .env("XDG_STATE_HOME", directory.join("state"))
+        .env_remove("XDG_CONFIG_HOME")
+        .env_remove("HOLDFAST_PROFILE")
         .env_remove("PGPASSWORD")
         .stdin(Stdio::null())
         .output()

@@ -1,7 +1,7 @@
 //! TLS between processes, and own certificates.
 
 mod capture;
-mod site;
+pub(crate) mod site;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::{Env, Net};

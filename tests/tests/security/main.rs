@@ -1,3 +1,4 @@
 //! Identities, encryption and rights, with real processes.
 
 mod certs;
+mod fronts;

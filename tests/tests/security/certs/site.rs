@@ -9,29 +9,29 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-pub(super) struct Site(TempDir);
+pub(crate) struct Site(TempDir);
 
 impl Site {
     /// Makes the directory, with the key in `cluster.key`.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let site = Self(tempfile::tempdir().expect("a directory"));
         site.ok("holdfast init --key-file cluster.key");
         site
     }
 
-    pub(super) fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         self.0.path().join(name).display().to_string()
     }
 
     /// Runs a line of a shell, which must succeed.
-    pub(super) fn ok(&self, line: &str) -> Output {
+    pub(crate) fn ok(&self, line: &str) -> Output {
         let output = type_line(self.0.path(), line);
         assert_eq!(output.code, 0, "{line}: {output:?}");
         output
     }
 
     /// Runs a line of a shell, which must fail with this exit code and this text.
-    pub(super) fn fails(&self, line: &str, code: i32, text: &str) {
+    pub(crate) fn fails(&self, line: &str, code: i32, text: &str) {
         let output = type_line(self.0.path(), line);
         assert_eq!(output.code, code, "{line}: {output:?}");
         let has_text = output.stderr.contains(text) || output.stdout.contains(text);
@@ -39,14 +39,14 @@ impl Site {
     }
 
     /// Starts `holdfast`. In its arguments, `./` stands for the directory.
-    pub(super) fn start(&self, name: &str, arguments: &str) -> Process {
+    pub(crate) fn start(&self, name: &str, arguments: &str) -> Process {
         let words = arguments.split_whitespace();
         let words = words.map(|word| word.replace("./", &self.path("")));
         Process::start(name, self.0.path(), words.collect())
     }
 
     /// Returns the network of a holder of this key file.
-    pub(super) async fn key_net(&self, file: &str) -> Arc<dyn Net> {
+    pub(crate) async fn key_net(&self, file: &str) -> Arc<dyn Net> {
         let key = ClusterKey::read(Env::system().disk.as_ref(), &self.path(file));
         net(TlsOptions {
             key: Some(key.expect("a key")),
@@ -56,7 +56,7 @@ impl Site {
     }
 
     /// Returns the network of a user with a certificate in this directory.
-    pub(super) async fn user_net(&self, directory: &str, user: &str) -> Arc<dyn Net> {
+    pub(crate) async fn user_net(&self, directory: &str, user: &str) -> Arc<dyn Net> {
         net(TlsOptions {
             certs_dir: Some(self.path(directory)),
             user: Some(user.to_owned()),
@@ -66,7 +66,7 @@ impl Site {
     }
 
     /// Backs up a source, and waits for the job's success.
-    pub(super) async fn back_up(&self, api: &GrpcClient, source: &str) -> v1::Job {
+    pub(crate) async fn back_up(&self, api: &GrpcClient, source: &str) -> v1::Job {
         let request = v1::SubmitBackupRequest {
             source: source.to_owned(),
             into: format!("file://{}", self.path(&format!("backups/{source}"))),
@@ -84,16 +84,16 @@ impl Site {
 }
 
 /// Returns a free address on the loopback interface.
-pub(super) fn address() -> String {
+pub(crate) fn address() -> String {
     format!("127.0.0.1:{}", free_port())
 }
 
-pub(super) async fn net(options: TlsOptions) -> Arc<dyn Net> {
+pub(crate) async fn net(options: TlsOptions) -> Arc<dyn Net> {
     let tls = Tls::start(&Env::system(), options).await;
     tls.expect("usable files").net(PlaintextPolicy::refused())
 }
 
-pub(super) fn client(net: Arc<dyn Net>, address: &str) -> GrpcClient {
+pub(crate) fn client(net: Arc<dyn Net>, address: &str) -> GrpcClient {
     let env = Env {
         net,
         ..Env::system()
@@ -106,7 +106,7 @@ pub(super) fn client(net: Arc<dyn Net>, address: &str) -> GrpcClient {
 }
 
 /// Waits until the process has logged this text.
-pub(super) async fn logs(process: &Process, text: &str) {
+pub(crate) async fn logs(process: &Process, text: &str) {
     eventually(text, || async {
         process.log().contains(text).then_some(())
     })
@@ -114,7 +114,7 @@ pub(super) async fn logs(process: &Process, text: &str) {
 }
 
 /// Whether the process has a listening TCP socket.
-pub(super) fn listens(process: &Process) -> bool {
+pub(crate) fn listens(process: &Process) -> bool {
     const LISTEN: &str = "0A";
     let directory = format!("/proc/{}", process.pid());
     let files = std::fs::read_dir(format!("{directory}/fd")).expect("it runs");
