@@ -20,9 +20,6 @@ use crate::roles::{
     self, CoordinatorRole, RunningCoordinator, RunningWorker, Security, WorkerRole,
 };
 
-/// What the source of a local job is called, where no server gives it a name.
-pub(crate) const LOCAL_SOURCE: &str = "local";
-
 /// Tasks that the one worker does at once, unless told otherwise.
 pub(crate) const SLOTS: u32 = 4;
 /// Its cluster key, in the directory.

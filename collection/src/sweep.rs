@@ -2,18 +2,18 @@
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_format::Layer;
-use holdfast_types::mutant::{self, Promise};
-use holdfast_types::{ByteCount, Fault, JobId, LayerPath};
+use holdfast_types::{ByteCount, Fault, JobId, LayerPath, fail_point};
 use object_store::path::Path;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
 use crate::claim::Claim;
+use crate::deadline::within;
 use crate::error::is_refused_removal;
 use crate::layout;
 use crate::names::{DataName, PartName};
-use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE, within};
+use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE};
 
 /// What a sweep removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -46,7 +46,7 @@ impl CollectionStore {
     pub async fn sweep_layer(&self, path: &LayerPath, claim: Claim) -> Result<SweepReport, Fault> {
         let layer = self.find_layer(path).await?;
         let keep = match &layer {
-            Some(_) if mutant::is_broken(Promise::NamedIsKept) => LiveObjects::default(),
+            Some(_) if fail_point::is_active("sweeps-anything") => LiveObjects::default(),
             Some(layer) => self.named(layer).await?,
             None => LiveObjects::default(),
         };

@@ -5,9 +5,9 @@ mod codec;
 use holdfast_types::{
     ByteCount, ClusterId, DatabaseName, Digest, Hlc, JobId, LayerPath, Locality, MemberName,
     MissingObjects, ParentLayer, Relation, RelationId, RowCount, SourceKind, SourceName, TableName,
-    Target, Tier, Timestamp, Window,
+    Target, Tier, Window,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One relation as a layer holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,6 +104,8 @@ pub struct Manifest {
     pub parts: Vec<PartRef>,
     /// The tiers whose members' data is in stores of their own, numbered from 1; empty if all is in the default store.
     pub tiers: Vec<Tier>,
+    /// Recorded options of the backup, by name. They only inform: a restore does not need them.
+    pub options: BTreeMap<String, String>,
 }
 
 impl Manifest {
@@ -119,12 +121,6 @@ impl Manifest {
     #[must_use]
     pub fn start(&self) -> Option<Hlc> {
         self.parent.as_ref().map(|parent| parent.end)
-    }
-
-    /// The layer's AS OF time. There is no other creation time: two leaders that commit one layer write the same bytes.
-    #[must_use]
-    pub fn created_at(&self) -> Timestamp {
-        self.end.wall
     }
 
     /// Whether the layer heads a chain.

@@ -3,8 +3,10 @@
 
 mod convert;
 mod fault;
+mod json;
 mod peer;
-mod secrets;
+#[cfg(test)]
+mod redaction_tests;
 mod transport;
 
 pub use convert::{
@@ -27,6 +29,7 @@ pub use transport::{ChannelOptions, IncomingSocket, channel, incoming};
 )]
 pub mod v1 {
     tonic::include_proto!("holdfast.v1");
+    include!(concat!(env!("OUT_DIR"), "/redacted.rs"));
 }
 
 /// The descriptors of every protocol file, for the reflection service.

@@ -5,8 +5,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::access::CollectionAccess;
+use crate::added;
 use crate::error::{ErrorCode, Fault};
-use crate::ids::{JobId, SourceName};
+use crate::ids::{JobId, ScheduleId, SourceName};
 use crate::job_options::JobOptions;
 use crate::locality::Locality;
 use crate::schedule_keys::ScheduleKeys;
@@ -30,8 +31,8 @@ pub struct BackupTemplate {
     pub execution_locality: Locality,
     /// What chains are encrypted with that begin from now on; `None`: they are not.
     pub keys: Option<ScheduleKeys>,
-    /// Further options of the backups. The ledger stores them beside the schedule.
-    #[serde(skip)]
+    /// Further options of the backups.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub job_options: JobOptions,
 }
 
@@ -127,26 +128,6 @@ pub struct ScheduledRun {
     pub due: Timestamp,
 }
 
-/// A schedule. Chosen like a [`JobId`].
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
-)]
-#[serde(transparent)]
-pub struct ScheduleId(pub u64);
-
-impl From<JobId> for ScheduleId {
-    /// A schedule's id is drawn as one of a job: the two never meet, for each is drawn once.
-    fn from(id: JobId) -> Self {
-        Self(id.0)
-    }
-}
-
-impl fmt::Display for ScheduleId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
-}
-
 /// What an operator asks of a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScheduleVerb {
@@ -214,6 +195,12 @@ pub struct ScheduleChange {
     pub on_previous: Option<OnPrevious>,
     /// What the chains that begin from now on are encrypted with.
     pub keys: Option<ScheduleKeys>,
+    /// The locality of the workers that run the backups.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub execution_locality: Option<Locality>,
+    /// The options of the backups. They replace all earlier ones.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub job_options: Option<JobOptions>,
 }
 
 /// Whether a schedule of fulls has one of incrementals.

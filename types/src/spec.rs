@@ -14,7 +14,8 @@ use crate::locality::Locality;
 use crate::position::{AsOf, Hlc, Position};
 use crate::restore_options::RestoreOptions;
 use crate::seal::SealedBytes;
-use crate::source::{DatabaseName, MemberRecord, SourceKind, TableName, Target};
+use crate::source::{DatabaseName, MemberRecord, TableName, Target};
+use crate::source_kind::SourceKind;
 use crate::time::Timestamp;
 
 /// A layer's place in its collection, relative to the collection's root.
@@ -331,6 +332,9 @@ impl Serialize for JobSpec {
             Self::CheckFiles(spec) => {
                 serializer.serialize_newtype_variant(name, 4, "CheckFiles", spec)
             }
+            Self::Backup(_) | Self::Restore(_) if !serializer.is_human_readable() => Err(
+                serde::ser::Error::custom("job options need a tagged encoding"),
+            ),
             Self::Backup(spec) => {
                 let with = (spec, &spec.job_options);
                 serializer.serialize_newtype_variant(name, 5, "BackupWith", &with)

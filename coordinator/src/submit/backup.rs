@@ -6,16 +6,15 @@ use holdfast_keys::KeyRing;
 use holdfast_ledger::{Job, LayerRecord, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, BackupMember, BackupMode, BackupSpec, ChainKey, ClusterId, ErrorCode, Fault, Globals,
-    Hlc, HoldId, HoldUse, JobOptions, JobSpec, LayerPath, Locality, Millis, ParentLayer,
-    RequestKey, SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir,
-    incremental_subdir,
+    AsOf, BackupMember, BackupMode, BackupSpec, ChainKey, ClusterId, ErrorCode, Fault, Hlc, HoldId,
+    HoldUse, JobKind, JobOptions, JobSpec, LayerPath, Locality, Millis, ParentLayer, RequestKey,
+    SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir, incremental_subdir,
 };
 
-use super::compaction::submit_compaction;
+use super::target::read_target;
 use super::{
-    catch_up, check_job_options, earlier_job, execution_locality, job_options, own_key, part_size,
-    propose, request_key, target::read_target,
+    catch_up, earlier_job, execution_locality, job_options, own_key, part_size, propose,
+    request_key,
 };
 use crate::core::Core;
 use crate::encryption::{OpenChain, new_chain, open_chain, read_ring};
@@ -82,19 +81,6 @@ pub(super) fn read(
         keys: read_ring(request.encryption)?,
         former: Vec::new(),
     })
-}
-
-/// Accepts a backup.
-pub(crate) async fn submit_backup(
-    core: &Core,
-    request: v1::SubmitBackupRequest,
-) -> Result<v1::SubmitJobResponse, Fault> {
-    own_key(&request.request_key)?;
-    if let Some(v1::submit_backup_request::Layer::Compact(_)) = &request.layer {
-        return submit_compaction(core, request).await;
-    }
-    let accepted = submit_scheduled(core, request, Vec::new()).await?;
-    Ok(accepted.response)
 }
 
 /// A backup that was accepted.
@@ -202,14 +188,7 @@ pub(super) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
         let what = format!("source {} of kind {kind} {what}", parsed.source);
         Err(Fault::new(code, what).hint(hint))
     };
-    check_job_options(&parsed.job_options, kind)?;
-    if parsed.job_options.globals == Globals::Only {
-        return refuse(
-            ErrorCode::Unsupported,
-            "has no backup of its roles and tablespaces alone",
-            "every backup has them, and a restore can bring them alone",
-        );
-    }
+    parsed.job_options.check(JobKind::Backup, kind)?;
     if kind.is_logged() {
         if parsed.as_of.is_some() {
             return refuse(
@@ -225,9 +204,7 @@ pub(super) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
                 "leave start_chain out: an incremental goes on with what its chain keeps",
             );
         }
-        return Ok(());
-    }
-    if parsed.start_chain == Some(true) {
+    } else if parsed.start_chain == Some(true) {
         return refuse(
             ErrorCode::Unsupported,
             "keeps history by itself, for as long as it is told to",
@@ -235,12 +212,12 @@ pub(super) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
         );
     }
     match parsed.target.pattern() {
-        None => Ok(()),
-        Some(pattern) => refuse(
+        Some(pattern) if !kind.descriptor().has_schemas => refuse(
             ErrorCode::Unsupported,
             &format!("has no schemas, and its tables are not named by patterns such as {pattern}"),
             "back up the database as a whole, or its tables by name",
         ),
+        _ => Ok(()),
     }
 }
 

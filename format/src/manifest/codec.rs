@@ -5,6 +5,7 @@ use holdfast_types::{
     ByteCount, ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath, Locality, ParentLayer,
     Position, Relation, RelationId, RowCount, SourceKind, TableName, Target, Tier, Window,
 };
+use std::collections::BTreeMap;
 
 use super::{LayerRelation, LayerTotals, Manifest, ManifestMember, PartRef};
 use crate::wire::{Decoder, Encoder, corrupted};
@@ -15,6 +16,8 @@ const MAGIC: &[u8; 8] = b"HFMANIF\n";
 const VERSION: u16 = 2;
 /// The flag of a manifest that ends with tiers.
 const WITH_TIERS: u16 = 1;
+/// The flag of a manifest that has recorded options after that.
+const WITH_OPTIONS: u16 = 2;
 const DIGEST_LENGTH: usize = 32;
 const WHAT: &str = "a manifest";
 /// The longest name, path or locality. Databases and tables are the source's to name; PostgreSQL's longest is 63 bytes.
@@ -22,8 +25,6 @@ const MAX_TEXT: usize = 4096;
 /// The longest definition of one relation.
 const MAX_DEFINITION: usize = 16 << 20;
 
-const KIND_MVCC: u8 = 1;
-const KIND_POSTGRES: u8 = 2;
 const TARGET_SOURCE: u8 = 1;
 const TARGET_DATABASES: u8 = 2;
 const TARGET_TABLES: u8 = 3;
@@ -48,13 +49,13 @@ impl Manifest {
             ));
         }
         let mut encoder = Encoder::default();
-        let flags = match self.tiers.is_empty() {
-            true => 0,
-            false => WITH_TIERS,
-        };
-        encoder.raw(MAGIC).u16(version_for(self.kind)).u16(flags);
+        let flag = |is_empty: bool, flag: u16| if is_empty { 0 } else { flag };
+        let flags =
+            flag(self.tiers.is_empty(), WITH_TIERS) | flag(self.options.is_empty(), WITH_OPTIONS);
+        let kind = self.kind.descriptor();
+        encoder.raw(MAGIC).u16(kind.manifest_version).u16(flags);
         encoder.raw(&self.cluster.0).u64(self.job.0);
-        encoder.text(self.source.as_str()).u8(kind_code(self.kind)?);
+        encoder.text(self.source.as_str()).u8(kind.manifest_code);
         write_path(&mut encoder, &self.path)?;
         encoder.option(self.parent.as_ref(), |encoder, parent| {
             write_path(encoder, &parent.path)?;
@@ -85,6 +86,12 @@ impl Manifest {
             Ok(())
         })?;
         self.write_tiers(&mut encoder)?;
+        if !self.options.is_empty() {
+            encoder.list(&Vec::from_iter(&self.options), |encoder, (name, value)| {
+                encoder.text(name).text(value);
+                Ok(())
+            })?;
+        }
         let digest = Digest::of(&encoder.0);
         encoder.digest(&digest);
         if encoder.0.len() as u64 > Self::MAX_LENGTH {
@@ -117,7 +124,7 @@ impl Manifest {
         }
         let version = decoder.u16()?;
         let flags = decoder.u16()?;
-        if !(1..=VERSION).contains(&version) || flags & !WITH_TIERS != 0 {
+        if !(1..=VERSION).contains(&version) || flags & !(WITH_TIERS | WITH_OPTIONS) != 0 {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
@@ -130,8 +137,11 @@ impl Manifest {
         if flags & WITH_TIERS != 0 {
             manifest.read_tiers(&mut decoder)?;
         }
+        if flags & WITH_OPTIONS != 0 {
+            manifest.options = read_options(&mut decoder)?;
+        }
         decoder.end()?;
-        if version != version_for(manifest.kind) {
+        if version != manifest.kind.descriptor().manifest_version {
             return Err(corrupted(
                 WHAT,
                 "its version is not that of its source's kind",
@@ -201,23 +211,15 @@ impl Manifest {
     }
 }
 
-/// The version of a manifest of a source.
-const fn version_for(kind: SourceKind) -> u16 {
-    match kind {
-        SourceKind::Mvcc => 1,
-        _ => VERSION,
-    }
-}
-
 fn read_fields(decoder: &mut Decoder<'_>) -> Result<Manifest, Fault> {
     let cluster = ClusterId(decoder.array()?);
     let job = JobId(decoder.u64()?);
     let source = decoder.parsed(MAX_TEXT)?;
-    let kind = match decoder.u8()? {
-        KIND_MVCC => SourceKind::Mvcc,
-        KIND_POSTGRES => SourceKind::Postgres,
-        _ => return Err(decoder.damaged("its source is of an unknown kind")),
-    };
+    let code = decoder.u8()?;
+    let kind = SourceKind::ALL
+        .into_iter()
+        .find(|kind| kind.descriptor().manifest_code == code)
+        .ok_or_else(|| decoder.damaged("its source is of an unknown kind"))?;
     Ok(Manifest {
         cluster,
         job,
@@ -253,18 +255,20 @@ fn read_fields(decoder: &mut Decoder<'_>) -> Result<Manifest, Fault> {
             })
         })?,
         tiers: Vec::new(),
+        options: BTreeMap::new(),
     })
 }
 
-fn kind_code(kind: SourceKind) -> Result<u8, Fault> {
-    match kind {
-        SourceKind::Mvcc => Ok(KIND_MVCC),
-        SourceKind::Postgres => Ok(KIND_POSTGRES),
-        other => Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!("the format holds no backups of {other} sources"),
-        )),
+/// Reads options of any name, so that a new option needs no new format.
+fn read_options(decoder: &mut Decoder<'_>) -> Result<BTreeMap<String, String>, Fault> {
+    let options = decoder.list(|decoder| {
+        let name = read_text(decoder)?;
+        Ok((name, decoder.text(MAX_DEFINITION)?.to_owned()))
+    })?;
+    if options.is_empty() || !options.is_sorted_by(|left, right| left.0 < right.0) {
+        return Err(decoder.damaged("its options are missing or out of order"));
     }
+    Ok(options.into_iter().collect())
 }
 
 #[expect(clippy::ptr_arg, reason = "lists of texts are lists of `String`")]

@@ -1,6 +1,7 @@
 //! Folds against a plain map, with so little memory that every few versions are a run.
 
-use holdfast_env::{Disk, MemoryDisk};
+use holdfast_env::Disk;
+use holdfast_env_testing::MemoryDisk;
 use holdfast_types::{ErrorCode, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -8,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::*;
-use crate::changes::{RowChange, Truncation};
+use crate::changes::{RowChange, Transaction, Truncation};
 use crate::key::Key;
 use crate::layout::Lsn;
 use crate::tuple::{Field, Tuple};
