@@ -51,9 +51,11 @@ spec:
             - --advertise=$(POD_NAME).holdfast-coordinator:7420
             - --metrics-addr=0.0.0.0:9404
             - --data-dir=/var/lib/holdfast/node
-            - --key-file=/run/secrets/holdfast/cluster.key
+            - --secure
             - --log-json
           env:
+            # Commands under `kubectl exec` read it too.
+            - {name: HOLDFAST_KEY_FILE, value: /run/secrets/holdfast/cluster.key}
             - name: NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - name: POD_NAME

@@ -1,5 +1,5 @@
-# Coordinator ports have no authentication, so only pods with the Holdfast label may reach them. Any
-# pod may read the metrics.
+# A second line of defence: only pods with the Holdfast label may reach the coordinators. Any pod
+# may reach the port of the metrics.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

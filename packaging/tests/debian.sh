@@ -8,7 +8,9 @@ sh -ex "$check/round_trip.sh" /var/backups/holdfast/shop
 sh -ex "$check/postgresql.sh" /var/backups/holdfast/server
 
 . "$documented/several-processes-on-one-machine"
-until holdfast status --coordinator 127.0.0.1:7421 --json | grep '"connected": true'; do sleep 0.1; done
+status="holdfast status --coordinator 127.0.0.1:7421 --json"
+until HOLDFAST_KEY_FILE=/etc/holdfast/cluster.key $status | grep '"connected": true'; do sleep 0.1; done
+[ "$($status >&2 || echo $?)" = 9 ]
 
 # Upgrade to the same package, relabelled as the next release.
 dpkg-deb -R holdfast_*.deb "$HOME/next"

@@ -5,10 +5,11 @@ cd "$HOME"
 kubectl() {
     case "$1" in
     create) install -D "$6" /run/secrets/holdfast/cluster.key ;;
-    apply) . "$check/pods" ;;
+    apply) . "$check/pods" && export HOLDFAST_KEY_FILE=/run/secrets/holdfast/cluster.key ;;
     exec) shift 3 && until "$@"; do sleep 0.1; done ;;
     esac
 }
 . "$documented/kubernetes"
 until [ "$(holdfast status --json | grep -c '"voter": true\|"connected": true')" = 5 ]; do sleep 0.1; done
+[ "$(env -u HOLDFAST_KEY_FILE holdfast status >&2 || echo $?)" = 9 ]
 sh -ex "$check/round_trip.sh" "$HOME/shop"

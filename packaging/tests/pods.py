@@ -27,7 +27,9 @@ for document in documents:
             "0.0.0.0": address,
             "/var/lib/holdfast": f"/var/lib/holdfast/{pod}",
         }
-        command = ["holdfast", *spec["template"]["spec"]["containers"][0]["args"]]
+        container = spec["template"]["spec"]["containers"][0]
+        variables = [f"{it['name']}={it['value']}" for it in container["env"] if "value" in it]
+        command = ["env", *variables, "holdfast", *container["args"]]
         for placeholder, value in values.items():
             command = [word.replace(placeholder, value) for word in command]
         print(shlex.join(command), ">/dev/null 2>&1 &")

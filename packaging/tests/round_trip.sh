@@ -1,6 +1,7 @@
 # Backs up a table of the embedded store to directory $1, and restores it under another name.
-# Expects a cluster at the default address.
-holdfast mvcc serve --data-dir "$(mktemp -d)" >/dev/null 2>&1 &
+# Expects a cluster at the default address. The member of a secure cluster gets HOLDFAST_KEY_FILE.
+holdfast mvcc serve --data-dir "$(mktemp -d)" ${HOLDFAST_KEY_FILE:+--key-file "$HOLDFAST_KEY_FILE"} \
+    >/dev/null 2>&1 &
 until holdfast mvcc create-table shop.prices; do sleep 0.1; done
 holdfast mvcc put shop.prices apple 3
 until holdfast source add shop --member only=127.0.0.1:7430; do sleep 0.1; done
