@@ -18,7 +18,9 @@ mod times;
 mod user;
 mod words;
 
-pub(crate) use access::{AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand, TokenCommand};
+pub(crate) use access::{
+    AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand, TokenCommand,
+};
 pub(crate) use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs,
 };

@@ -79,7 +79,11 @@ impl Context {
         }
         let named = self.named_coordinators();
         self.connector = Connector::choose(&self.env, &self.credentials, named).await;
-        let profile = self.connector.as_ref().ok().and_then(|it| it.profile.as_ref());
+        let profile = self
+            .connector
+            .as_ref()
+            .ok()
+            .and_then(|it| it.profile.as_ref());
         if let (Some(profile), Cluster::Possible) = (profile, self.cluster) {
             self.coordinators = profile.coordinators.clone();
             self.cluster = Cluster::Named;

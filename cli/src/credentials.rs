@@ -39,7 +39,12 @@ fn invalid(message: impl Into<String>) -> Fault {
 impl CredentialArgs {
     /// Whether these options say who the caller is.
     fn names_caller(&self) -> bool {
-        let files = [&self.key_file, &self.certs_dir, &self.token_file, &self.user];
+        let files = [
+            &self.key_file,
+            &self.certs_dir,
+            &self.token_file,
+            &self.user,
+        ];
         self.token.is_some() || files.iter().any(|given| given.is_some())
     }
 
@@ -67,8 +72,12 @@ impl CredentialArgs {
         if let Some(token) = token {
             let text = token.expose().trim();
             if !text.starts_with(TOKEN_PREFIX) || !text.bytes().all(|it| it.is_ascii_graphic()) {
-                return Err(invalid(format!("this is not a token: one begins with {TOKEN_PREFIX}"))
-                    .hint("give the secret that `holdfast token create` printed, not the token's name"));
+                return Err(invalid(format!(
+                    "this is not a token: one begins with {TOKEN_PREFIX}"
+                ))
+                .hint(
+                    "give the secret that `holdfast token create` printed, not the token's name",
+                ));
             }
             return Ok(Some(Credentials::Token(Secret::new(text))));
         }
@@ -76,14 +85,19 @@ impl CredentialArgs {
             return Ok(None);
         };
         let certificate = (self.certs_dir.iter()).map(|it| format!("{it}/client.{user}.crt"));
-        if certificate.clone().any(|path| env.disk.exists(&path).unwrap_or(true)) {
+        if certificate
+            .clone()
+            .any(|path| env.disk.exists(&path).unwrap_or(true))
+        {
             return Ok(None);
         }
         let Some(file) = variable("HOLDFAST_PASSWORD_FILE") else {
             let missing = certificate.map(|path| format!(": there is no {path}"));
             let missing: String = missing.collect();
-            return Err(invalid(format!("user {user} needs a password or a certificate{missing}"))
-                .hint("run `holdfast login`, set HOLDFAST_PASSWORD_FILE, or give --certs-dir"));
+            return Err(invalid(format!(
+                "user {user} needs a password or a certificate{missing}"
+            ))
+            .hint("run `holdfast login`, set HOLDFAST_PASSWORD_FILE, or give --certs-dir"));
         };
         let password = Secret::new(read_line(env, &file, "password").await?);
         Ok(Some(Credentials::Password { user, password }))
@@ -138,7 +152,9 @@ impl Connector {
 
     async fn over_tls(env: &Env, options: TlsOptions) -> Result<Self, Fault> {
         Ok(Self {
-            env: Tls::start(env, options).await?.env(PlaintextPolicy::refused()),
+            env: Tls::start(env, options)
+                .await?
+                .env(PlaintextPolicy::refused()),
             is_verified: true,
             has_identity: true,
             ..Self::anonymous(env)
@@ -147,7 +163,11 @@ impl Connector {
 
     /// Chooses among the options, the environment and the profile. `named` are the coordinators
     /// that the command names.
-    pub(crate) async fn choose(env: &Env, given: &CredentialArgs, named: &[String]) -> Result<Self, Fault> {
+    pub(crate) async fn choose(
+        env: &Env,
+        given: &CredentialArgs,
+        named: &[String],
+    ) -> Result<Self, Fault> {
         let mut credentials = given.credentials(env).await?;
         if credentials.is_none() && given.names_caller() {
             let key = match (&given.key_file, &given.user) {
@@ -199,16 +219,22 @@ impl Connector {
             }
         }
         let connector = Self::trusting(env, authority, credentials).await?;
-        Ok(Self { profile, ..connector })
+        Ok(Self {
+            profile,
+            ..connector
+        })
     }
 
     /// Returns a client. Connecting is lazy.
     pub(crate) fn client(&self, coordinators: &[String]) -> Result<GrpcClient, Fault> {
         let exposed = coordinators.iter().find(|address| !is_loopback(address));
         if let (Some(address), Some(_), false) = (exposed, &self.credentials, self.is_verified) {
-            let message = format!("credentials are sent to {address} only if its certificate can be verified");
-            return Err(invalid(message)
-                .hint("give the cluster's certificate authority with --ca-file or HOLDFAST_CA_FILE"));
+            let message = format!(
+                "credentials are sent to {address} only if its certificate can be verified"
+            );
+            return Err(invalid(message).hint(
+                "give the cluster's certificate authority with --ca-file or HOLDFAST_CA_FILE",
+            ));
         }
         let options = ClientOptions {
             credentials: self.credentials.clone(),

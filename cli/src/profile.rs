@@ -69,12 +69,15 @@ impl Profile {
     pub(crate) async fn write(&self, env: &Env, path: &str) -> Result<(), Fault> {
         let failed = |reason: String| {
             let message = format!("cannot write the profile {path}: {reason}");
-            Fault::new(ErrorCode::Unavailable, message).hint("name another file in HOLDFAST_PROFILE")
+            Fault::new(ErrorCode::Unavailable, message)
+                .hint("name another file in HOLDFAST_PROFILE")
         };
         if let Some(directory) = Path::new(path).parent().and_then(Path::to_str) {
             roles::make_directory(env, directory).await?;
         }
-        let text = Secret::new(serde_json::to_string_pretty(self).map_err(|error| failed(error.to_string()))?);
+        let text = Secret::new(
+            serde_json::to_string_pretty(self).map_err(|error| failed(error.to_string()))?,
+        );
         let written = env.disk.write_atomically(path, text.expose().as_bytes());
         written.map_err(|error| failed(error.to_string()))
     }

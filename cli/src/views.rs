@@ -22,7 +22,9 @@ mod user;
 
 use holdfast_types::AsOf;
 
-pub(crate) use access::{allowed_stores_text, audit_text, caller_text, grants_text, security_text, tokens_text};
+pub(crate) use access::{
+    allowed_stores_text, audit_text, caller_text, grants_text, security_text, tokens_text,
+};
 pub(crate) use backups::{ChainsView, ExpiryView, ShownChainView};
 pub(crate) use check::{CheckView, DryRunView};
 pub(crate) use cluster::{MembersView, SettingsView, StatusView, WorkersView};

@@ -192,7 +192,9 @@ fn error_page(fault: &Fault) -> Response<Full<Bytes>> {
     let mut response = plain(status, fault.to_string());
     if status == StatusCode::UNAUTHORIZED {
         let scheme = header::HeaderValue::from_static("Bearer");
-        response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
+        response
+            .headers_mut()
+            .insert(header::WWW_AUTHENTICATE, scheme);
     }
     response
 }

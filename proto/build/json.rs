@@ -26,7 +26,13 @@ const SKIP: &str = "skip";
 
 #[rustfmt::skip]
 const MESSAGES: &[(&str, &[Rule])] = &[
+    // The prefix is redacted for requests, where it may hold credentials by mistake.
+    ("AllowedStore", &[(r#"rename = "prefix""#, "prefix"), (NULL, "source")]),
+    ("AllowStoreResponse", &[]),
+    ("AnonymousClient", &[]),
+    ("AuditEntry", &[(ID_OR_NULL, "job"), (NULL, "user source error")]),
     ("Backup", &[(NULL, "revision_start"), (IF_SET, "options")]),
+    ("Caller", &[(NULL, "name expires")]),
     ("Chain", &[(NULL, "expires kept"), (IF_SET, "backups options")]),
     ("CheckResidencyResponse", &[]),
     ("ClusterStatusResponse", &[
@@ -36,6 +42,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ]),
     ("Connection", &[]),
     ("Coordinator", &[(NULL, "matched_index version silent_since")]),
+    ("CoordinatorSecurity", &[]),
     ("ExpiredChain", &[]),
     ("ExpiringChain", &[(NULL, "end reason")]),
     ("Fault", &[(NULL, "hint")]),
@@ -45,6 +52,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (ID, "id"),
         (ID_OR_NULL, "hold"),
         (NULL, "running_status created started finished pause_reason path collection source as_of"),
+        (NULL, "owner"),
         (NULL_IF_NEGATIVE, "eta_seconds"),
         // The command line adds the age, which is null without a hold.
         (SKIP, "hold_age_seconds schedule schedule_due waits"),
@@ -57,7 +65,9 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (SKIP, "files is_read target"),
     ]),
     ("LayerTable", &[(SKIP, "relation")]),
+    ("ListAllowedStoresResponse", &[]),
     ("ListBackupsResponse", &[]),
+    ("ListGrantsResponse", &[]),
     ("Member", &[
         (NULL, "locality"),
         // It is redacted for requests, where it may hold a password by mistake.
@@ -67,13 +77,15 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ]),
     ("MemberResidency", &[(NULL, "locality")]),
     ("RestoredObject", &[]),
+    ("RoleGrant", &[(NULL, "source")]),
+    ("RoleResponse", &[]),
     ("RunningTask", &[(NULL, "relation doing")]),
     ("Schedule", &[
         (ID, "id"),
         (ID_OR_NULL, "partner last_job last_expiry"),
         (IDS, "running"),
         (NULL, "next_run state execution_locality last_due keep keep_fulls"),
-        (NULL, "overdue_since newest_backup"),
+        (NULL, "overdue_since newest_backup owner"),
         (INLINE, "target"),
         (SORTED, "locality_stores"),
         (r#"rename = "encryption""#, "keys"),
@@ -81,12 +93,15 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (SKIP, "waiting"),
     ]),
     ("ScheduleKeys", &[(r#"rename = "former_keys_kept""#, "former")]),
+    ("SecurityStatusResponse", &[]),
     ("Source", &[(NULL, "registered"), (SKIP, "protection notes")]),
     ("StoreResidency", &[(NULL, "tier")]),
     ("SubmitJobResponse", &[(ID, "job"), (NULL, "path")]),
     ("Target", &[]),
     ("TaskStep", &[]),
+    ("Token", &[(NULL, "user created_by last_used")]),
     ("User", &[]),
+    ("UserGrant", &[(NULL, "source")]),
     ("Worker", &[(ID, "incarnation"), (NULL, "locality missing_since")]),
     ("WrapperKey", &[(NULL, "label kdf")]),
 ];

@@ -255,7 +255,8 @@ impl Execution<'_> {
             }
             Statement::ShowUsers => self.show_users(rows).await,
             Statement::ShowGrants { scope, user } => {
-                self.show_grants(scope.as_ref(), user.as_deref(), rows).await
+                self.show_grants(scope.as_ref(), user.as_deref(), rows)
+                    .await
             }
             Statement::ShowTokens => self.show_tokens(rows).await,
             Statement::ShowAllowedStores => self.show_allowed_stores(rows).await,

@@ -28,8 +28,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use certificate::{Certificate, Identity};
 pub use certificate::CertificateFiles;
+use certificate::{Certificate, Identity};
 use registry::Registry;
 use session::ClientConnection;
 use wire::Wire;

@@ -52,7 +52,9 @@ const GROUPS: [(&str, &[&str]); 3] = [
 ];
 
 /// The commands about access. They share a line, so that the help still fits one screen.
-const ACCESS: [&str; 8] = ["login", "logout", "whoami", "user", "role", "token", "store", "audit"];
+const ACCESS: [&str; 8] = [
+    "login", "logout", "whoami", "user", "role", "token", "store", "audit",
+];
 
 const START: &str = "\
 Start with:
@@ -225,7 +227,8 @@ mod tests {
     #[test]
     fn every_example_is_understood() {
         let texts = [
-            START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN, ROLE, TOKEN, STORE, AUDIT,
+            START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
+            ROLE, TOKEN, STORE, AUDIT,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

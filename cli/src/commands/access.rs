@@ -50,7 +50,9 @@ pub(super) async fn token(context: &Context, command: TokenCommand) -> Result<Ex
         }
         TokenCommand::Revoke { name } => {
             api.revoke_token(&name).await?;
-            output.result(&json!({ "revoked": name }), || format!("token {name} is revoked"));
+            output.result(&json!({ "revoked": name }), || {
+                format!("token {name} is revoked")
+            });
         }
     }
     Ok(Exit::Ok)
@@ -84,7 +86,9 @@ pub(super) async fn role(context: &Context, command: RoleCommand) -> Result<Exit
         (false, false) => "no longer has",
         (false, true) => "did not have",
     };
-    (context.output).result(&response, || format!("user {} {verb} the role {role}", arguments.name));
+    (context.output).result(&response, || {
+        format!("user {} {verb} the role {role}", arguments.name)
+    });
     Ok(Exit::Ok)
 }
 

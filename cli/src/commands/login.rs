@@ -22,7 +22,8 @@ fn invalid(message: &str) -> Fault {
 
 fn profile_path() -> Result<String, Fault> {
     Profile::path().ok_or_else(|| {
-        invalid("there is no home directory for the profile").hint("name a file in HOLDFAST_PROFILE")
+        invalid("there is no home directory for the profile")
+            .hint("name a file in HOLDFAST_PROFILE")
     })
 }
 
@@ -51,7 +52,9 @@ pub(super) async fn login(context: &Context, arguments: LoginArgs) -> Result<Exi
     };
     let password = match &arguments.password_file {
         Some(file) => Secret::new(read_line(env, file, "password").await?),
-        None => password::ask_for(&user).map_err(|fault| fault.hint("give it with --password-file"))?,
+        None => {
+            password::ask_for(&user).map_err(|fault| fault.hint("give it with --password-file"))?
+        }
     };
     let credentials = Credentials::Password {
         user: user.clone(),
@@ -94,18 +97,27 @@ async fn confirmed_authority(
     let actual = info.fingerprint;
     let compare = "`holdfast cert show-ca` prints the right one on a coordinator's machine";
     if let Some(expected) = expected {
-        if expected.trim().replace(':', "").eq_ignore_ascii_case(&actual) {
+        if expected
+            .trim()
+            .replace(':', "")
+            .eq_ignore_ascii_case(&actual)
+        {
             return Ok(authority);
         }
-        let message = format!("the cluster's certificate authority has another fingerprint: {actual}");
+        let message =
+            format!("the cluster's certificate authority has another fingerprint: {actual}");
         let hint = format!("check the address and the fingerprint; {compare}");
         return Err(Fault::new(ErrorCode::WrongCluster, message).hint(hint));
     }
-    let unknown = format!("the cluster presents a certificate authority with the fingerprint {actual}");
+    let unknown =
+        format!("the cluster presents a certificate authority with the fingerprint {actual}");
     if context.output.can_ask() {
         let mut reply = String::new();
-        let asked = write!(std::io::stderr(), "{unknown}\n{compare}\nTrust it? (yes/no) ")
-            .and_then(|()| std::io::stdin().read_line(&mut reply));
+        let asked = write!(
+            std::io::stderr(),
+            "{unknown}\n{compare}\nTrust it? (yes/no) "
+        )
+        .and_then(|()| std::io::stdin().read_line(&mut reply));
         if asked.is_ok() && reply.trim().eq_ignore_ascii_case("yes") {
             return Ok(authority);
         }
@@ -124,14 +136,24 @@ pub(super) async fn logout(context: &Context) -> Result<Exit, Fault> {
     let revoke = async {
         let token = Some(Credentials::Token(profile.token.clone()));
         let connector = Connector::trusting(env, profile.authority.clone(), token).await?;
-        connector.client(&profile.coordinators)?.revoke_token("").await
+        connector
+            .client(&profile.coordinators)?
+            .revoke_token("")
+            .await
     };
     let revoked = revoke.await;
     env.disk.remove(&path).map_err(|error| {
-        Fault::new(ErrorCode::Unavailable, format!("cannot remove {path}: {error}"))
+        Fault::new(
+            ErrorCode::Unavailable,
+            format!("cannot remove {path}: {error}"),
+        )
     })?;
     let Profile { user, expires, .. } = &profile;
-    if let Some(fault) = revoked.as_ref().err().filter(|it| it.code != ErrorCode::Unauthenticated) {
+    if let Some(fault) = revoked
+        .as_ref()
+        .err()
+        .filter(|it| it.code != ErrorCode::Unauthenticated)
+    {
         let reason = &fault.message;
         let text = format!("the token was not revoked, and is valid until {expires}: {reason}");
         context.output.warning(&text);

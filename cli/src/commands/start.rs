@@ -70,8 +70,10 @@ pub(super) fn check(arguments: &StartArgs) -> Result<(), Fault> {
         )
         .hint("give --sql-addr and --metrics-addr to a process with a coordinator"));
     } else if arguments.audit_log.is_some() {
-        return Err(Fault::new(ErrorCode::InvalidArgument, "a worker has no audit log")
-            .hint("give --audit-log to a process with a coordinator"));
+        return Err(
+            Fault::new(ErrorCode::InvalidArgument, "a worker has no audit log")
+                .hint("give --audit-log to a process with a coordinator"),
+        );
     }
     match arguments.key_file.is_some() || arguments.single {
         true => Ok(()),
@@ -117,7 +119,9 @@ async fn start(
             key_file: key_file.clone(),
             security: security.clone(),
             stores: stores.clone(),
-            audit_sink: audit_log.map(|path| roles::audit_sink(path, context.output)).transpose()?,
+            audit_sink: audit_log
+                .map(|path| roles::audit_sink(path, context.output))
+                .transpose()?,
             alone: arguments.single,
             for_good: false,
         };

@@ -22,7 +22,12 @@ fn table_or(table: &Table, otherwise: &str) -> String {
 }
 
 fn required(is_required: bool) -> String {
-    if is_required { "required" } else { "not required" }.to_owned()
+    if is_required {
+        "required"
+    } else {
+        "not required"
+    }
+    .to_owned()
 }
 
 pub(crate) fn caller_text(caller: &v1::Caller, coordinators: &[String]) -> String {
@@ -42,7 +47,10 @@ pub(crate) fn tokens_text(tokens: &[v1::Token]) -> String {
         let state = if token.expired { " (expired)" } else { "" };
         table.row([
             token.name.clone(),
-            or(&roles_text(&token.roles), &format!("those of {}", token.user)),
+            or(
+                &roles_text(&token.roles),
+                &format!("those of {}", token.user),
+            ),
             token.created_by.clone(),
             format!("{}{state}", token.expires),
             or(&token.last_used, "never"),
@@ -54,7 +62,11 @@ pub(crate) fn tokens_text(tokens: &[v1::Token]) -> String {
 pub(crate) fn grants_text(grants: &[v1::UserGrant]) -> String {
     let mut table = Table::new(&["user", "role", "source"]);
     for grant in grants {
-        table.row([grant.user.clone(), grant.role.clone(), or(&grant.source, "(all)")]);
+        table.row([
+            grant.user.clone(),
+            grant.role.clone(),
+            or(&grant.source, "(all)"),
+        ]);
     }
     table_or(&table, "no roles are granted")
 }
@@ -68,10 +80,15 @@ pub(crate) fn allowed_stores_text(stores: &[v1::AllowedStore]) -> String {
 }
 
 pub(crate) fn audit_text(entries: &[v1::AuditEntry]) -> String {
-    let mut table = Table::new(&["time", "caller", "from", "action", "result", "job", "detail"]);
+    let mut table = Table::new(&[
+        "time", "caller", "from", "action", "result", "job", "detail",
+    ]);
     for entry in entries {
         let texts = [&entry.detail, &entry.error].into_iter();
-        let texts: Vec<&str> = texts.map(String::as_str).filter(|it| !it.is_empty()).collect();
+        let texts: Vec<&str> = texts
+            .map(String::as_str)
+            .filter(|it| !it.is_empty())
+            .collect();
         table.row([
             entry.time.clone(),
             entry.user.clone(),
@@ -90,10 +107,22 @@ pub(crate) fn audit_text(entries: &[v1::AuditEntry]) -> String {
 }
 
 pub(crate) fn security_text(status: &v1::SecurityStatusResponse) -> String {
-    let header = ["coordinator", "address", "authentication", "open", "accepts plaintext"];
+    let header = [
+        "coordinator",
+        "address",
+        "authentication",
+        "open",
+        "accepts plaintext",
+    ];
     let mut coordinators = Table::new(&header);
     for node in &status.coordinators {
-        let known = |text: String| if node.unknown { "unknown".to_owned() } else { text };
+        let known = |text: String| {
+            if node.unknown {
+                "unknown".to_owned()
+            } else {
+                text
+            }
+        };
         let flag = |is_set: bool| known(if is_set { "yes" } else { "no" }.to_owned());
         coordinators.row([
             node.node.to_string(),
@@ -103,7 +132,14 @@ pub(crate) fn security_text(status: &v1::SecurityStatusResponse) -> String {
             flag(node.accepts_plaintext),
         ]);
     }
-    let header = ["without credentials", "over", "coordinator", "calls", "last action", "last seen"];
+    let header = [
+        "without credentials",
+        "over",
+        "coordinator",
+        "calls",
+        "last action",
+        "last seen",
+    ];
     let mut clients = Table::new(&header);
     for client in &status.anonymous_clients {
         clients.row([

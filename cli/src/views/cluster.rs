@@ -191,6 +191,15 @@ impl StatusView {
                 .to_owned(),
             ),
             ("version", status.version.clone()),
+            (
+                "access",
+                match (status.open, status.authentication_required) {
+                    (true, _) => "open to other machines: see `holdfast status --security`",
+                    (false, true) => "authentication is required",
+                    (false, false) => "",
+                }
+                .to_owned(),
+            ),
         ]);
         let holds = holds_table(&status.holds);
         let tables = [

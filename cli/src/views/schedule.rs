@@ -92,6 +92,7 @@ impl ScheduleView {
             ("pair with", nonzero(self.0.partner)),
             ("after a failure", self.0.on_execution_failure.clone()),
             ("while one runs", self.0.on_previous_running.clone()),
+            ("owner", self.0.owner.clone()),
             ("created", self.0.created.clone()),
             ("last due", self.0.last_due.clone()),
             ("last job", nonzero(self.0.last_job)),

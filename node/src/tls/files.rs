@@ -81,10 +81,12 @@ impl CertificateFiles {
         if let Some(path) = &options.ca_file {
             files.server_authorities.push(PemFile::read(disk, path)?);
         }
-        files.server_authorities.extend(options.ca_pem.iter().map(|text| PemFile {
-            path: GIVEN_AUTHORITY.to_owned(),
-            text: Zeroizing::new(text.clone()),
-        }));
+        files
+            .server_authorities
+            .extend(options.ca_pem.iter().map(|text| PemFile {
+                path: GIVEN_AUTHORITY.to_owned(),
+                text: Zeroizing::new(text.clone()),
+            }));
         let Some(directory) = &options.certs_dir else {
             return Ok(files);
         };

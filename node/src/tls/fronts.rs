@@ -29,7 +29,10 @@ impl Tls {
     /// Returns the configuration for one handshake of a server, and the certificate that it shows.
     /// `protocol` is the ALPN name. A client's [`Tls`] returns `None`.
     #[must_use]
-    pub fn server_config(&self, protocol: &[u8]) -> Option<(ServerConfig, CertificateDer<'static>)> {
+    pub fn server_config(
+        &self,
+        protocol: &[u8],
+    ) -> Option<(ServerConfig, CertificateDer<'static>)> {
         let (settings, _) = self.settings();
         let mut config = ServerConfig::clone(settings.server.as_ref()?);
         config.alpn_protocols = vec![protocol.to_vec()];
@@ -54,7 +57,10 @@ pub fn client_identity(connection: &ServerConnection) -> Identity {
 ///
 /// # Errors
 /// The server cannot be reached, does not speak TLS, or presents no authority.
-pub async fn presented_authority(env: &Env, address: &str) -> Result<(String, CertificateInfo), Fault> {
+pub async fn presented_authority(
+    env: &Env,
+    address: &str,
+) -> Result<(String, CertificateInfo), Fault> {
     let recorder = Arc::new(ChainRecorder::default());
     let handshake = async {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -77,10 +83,14 @@ pub async fn presented_authority(env: &Env, address: &str) -> Result<(String, Ce
     }
     let last = recorder.0.get().and_then(|chain| chain.last());
     let described = last.and_then(|der| Some((pem(der), CertificateInfo::of(der)?)));
-    described.filter(|(_, info)| info.is_authority).ok_or_else(|| {
-        let message = format!("coordinator {address} does not present its certificate authority");
-        Fault::new(ErrorCode::InvalidArgument, message).hint("give the cluster's ca.crt with --ca-file")
-    })
+    described
+        .filter(|(_, info)| info.is_authority)
+        .ok_or_else(|| {
+            let message =
+                format!("coordinator {address} does not present its certificate authority");
+            Fault::new(ErrorCode::InvalidArgument, message)
+                .hint("give the cluster's ca.crt with --ca-file")
+        })
 }
 
 fn pem(der: &[u8]) -> String {
@@ -130,6 +140,8 @@ impl ServerCertVerifier for ChainRecorder {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let provider = rustls::crypto::aws_lc_rs::default_provider();
-        provider.signature_verification_algorithms.supported_schemes()
+        provider
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }

@@ -46,7 +46,10 @@ impl Execution<'_> {
                 Role::Restorer => "restore, and read backups",
                 Role::Admin => "do everything",
             };
-            let text = format!("{privilege} {verb} the role {}, which may {rights}", right.role);
+            let text = format!(
+                "{privilege} {verb} the role {}, which may {rights}",
+                right.role
+            );
             self.notice(text, None).await;
         }
     }
@@ -58,7 +61,10 @@ impl Execution<'_> {
         mut rows: Rows,
     ) -> Result<Rows, SqlError> {
         let user = user.unwrap_or_default().to_owned();
-        let listed = self.api().list_grants(v1::ListGrantsRequest { user }).await?;
+        let listed = self
+            .api()
+            .list_grants(v1::ListGrantsRequest { user })
+            .await?;
         for grant in listed.grants {
             // A role on the cluster applies to every source.
             let applies = grant.source.is_empty()
@@ -147,23 +153,36 @@ impl Execution<'_> {
         })
     }
 
-    pub(super) async fn allow_store(&self, store: &AllowedStore) -> Result<StatementResult, SqlError> {
+    pub(super) async fn allow_store(
+        &self,
+        store: &AllowedStore,
+    ) -> Result<StatementResult, SqlError> {
         self.api().allow_store(self.allowed_store(store)?).await?;
         Ok(StatementResult::Done("ALLOW STORE".to_owned()))
     }
 
-    pub(super) async fn disallow_store(&self, store: &AllowedStore) -> Result<StatementResult, SqlError> {
-        let response = self.api().disallow_store(self.allowed_store(store)?).await?;
+    pub(super) async fn disallow_store(
+        &self,
+        store: &AllowedStore,
+    ) -> Result<StatementResult, SqlError> {
+        let response = self
+            .api()
+            .disallow_store(self.allowed_store(store)?)
+            .await?;
         if response.no_op {
             let hint = "SHOW ALLOWED STORES lists the entries";
-            self.notice("no entry has this prefix and scope", Some(hint)).await;
+            self.notice("no entry has this prefix and scope", Some(hint))
+                .await;
         }
         Ok(StatementResult::Done("DISALLOW STORE".to_owned()))
     }
 
     pub(super) async fn show_allowed_stores(&self, mut rows: Rows) -> Result<Rows, SqlError> {
         for store in self.api().list_allowed_stores().await?.stores {
-            rows.push(vec![Value::Text(store.prefix), Value::some_text(store.source)]);
+            rows.push(vec![
+                Value::Text(store.prefix),
+                Value::some_text(store.source),
+            ]);
         }
         Ok(rows)
     }

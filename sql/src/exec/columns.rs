@@ -87,8 +87,14 @@ pub(super) fn columns_of(
             ("created", Time),
             ("password_changed", Time),
         ]),
-        Statement::ShowGrants { .. } => fixed(&[("grantee", Text), ("role_name", Text), ("source_name", Text)]),
-        Statement::CreateToken(_) => fixed(&[("token_name", Text), ("expires", Time), ("secret", Text)]),
+        Statement::ShowGrants { .. } => fixed(&[
+            ("grantee", Text),
+            ("role_name", Text),
+            ("source_name", Text),
+        ]),
+        Statement::CreateToken(_) => {
+            fixed(&[("token_name", Text), ("expires", Time), ("secret", Text)])
+        }
         Statement::ShowTokens => fixed(&[
             ("token_name", Text),
             ("roles", TextArray),

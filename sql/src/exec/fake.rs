@@ -613,8 +613,15 @@ impl ControlApi for FakeCluster {
     }
 
     /// The log has the entries 1 to 2500.
-    async fn list_audit(&self, request: v1::ListAuditRequest) -> Result<v1::ListAuditResponse, Fault> {
-        let end = if request.before == 0 { 2501 } else { request.before };
+    async fn list_audit(
+        &self,
+        request: v1::ListAuditRequest,
+    ) -> Result<v1::ListAuditResponse, Fault> {
+        let end = if request.before == 0 {
+            2501
+        } else {
+            request.before
+        };
         let first = end.saturating_sub(request.limit.into()).max(1);
         let entries = (first..end).rev().map(|id| v1::AuditEntry {
             id,

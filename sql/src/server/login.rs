@@ -79,7 +79,8 @@ pub(super) async fn check(
         _ => SqlError::from(fault),
     })?;
     if let Some(message) = last_message {
-        wire.feed(PgWireBackendMessage::Authentication(message)).await?;
+        wire.feed(PgWireBackendMessage::Authentication(message))
+            .await?;
     }
     let name = match is_token {
         true => api.who_am_i().await.map_err(SqlError::from)?.name,
@@ -105,7 +106,9 @@ async fn proof(
     }
     let is_private = is_local || wire.identity().is_some();
     if !is_private && !shared.access.allows_plaintext {
-        return Err(unencrypted(shared, "connections from other machines").await.into());
+        return Err(unencrypted(shared, "connections from other machines")
+            .await
+            .into());
     }
     let credential = shared.logins.credential(user).await;
     let credential = credential.map_err(SqlError::from)?;
@@ -117,7 +120,10 @@ async fn proof(
         ask(wire, Authentication::CleartextPassword).await?;
         let body = answer(wire).await?;
         let token = String::from_utf8_lossy(body.strip_suffix(b"\0").unwrap_or(&body));
-        return Ok((Proof::Credentials(Credentials::Token(Secret::new(token))), None));
+        return Ok((
+            Proof::Credentials(Credentials::Token(Secret::new(token))),
+            None,
+        ));
     }
     let Some(credential) = credential else {
         return Err(refuse("connections are refused: there are no users yet")
@@ -199,9 +205,11 @@ async fn answer(wire: &mut Wire) -> Result<Bytes, LoginError> {
         Some(Ok(PgWireFrontendMessage::PasswordMessageFamily(PasswordMessageFamily::Raw(
             body,
         )))) => Ok(body.freeze()),
-        Some(Ok(_)) => {
-            Err(SqlError::new(state::PROTOCOL_VIOLATION, "expected a password or SASL response").into())
-        }
+        Some(Ok(_)) => Err(SqlError::new(
+            state::PROTOCOL_VIOLATION,
+            "expected a password or SASL response",
+        )
+        .into()),
         Some(Err(error)) => Err(error.into()),
         None => Err(LoginError::Lost),
     }

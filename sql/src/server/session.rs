@@ -422,8 +422,7 @@ impl ClientConnection {
             ..
         } = self;
         let timeout = statement_timeout(session);
-        let running = executor
-            .run(session, statement, parameters, &sender, &cancelled);
+        let running = executor.run(session, statement, parameters, &sender, &cancelled);
         let mut running = std::pin::pin!(running);
         let mut late = std::pin::pin!(after(timeout));
         let (mut is_late, mut is_closing) = (false, false);

@@ -112,7 +112,9 @@ impl<'a> Parser<'a> {
                 () if parser.word("GRANT") => parser.grant("TO").map(Statement::Grant),
                 () if parser.word("REVOKE") => parser.grant("FROM").map(Statement::Revoke),
                 () if parser.word("ALLOW") => parser.allowed_store().map(Statement::AllowStore),
-                () if parser.word("DISALLOW") => parser.allowed_store().map(Statement::DisallowStore),
+                () if parser.word("DISALLOW") => {
+                    parser.allowed_store().map(Statement::DisallowStore)
+                }
                 () => match parser.session_statement()? {
                     Some(statement) => Ok(statement),
                     None if parser.starts_query() => parser.query().map(Statement::Query),

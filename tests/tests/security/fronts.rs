@@ -61,7 +61,9 @@ impl Node {
     }
 
     fn add_user(&self, name: &str, role: Option<&str>) {
-        self.ok(&format!("holdfast {KEY} user add {name} --password-file password"));
+        self.ok(&format!(
+            "holdfast {KEY} user add {name} --password-file password"
+        ));
         if let Some(role) = role {
             self.ok(&format!("holdfast {KEY} role grant {role} {name}"));
         }
@@ -80,27 +82,48 @@ async fn the_command_line_takes_every_kind_of_credential() {
     node.fails("holdfast job list", 9, "--key-file");
     node.fails("holdfast sql 'SHOW JOBS' --ca-file ca.crt", 9, "");
     assert_eq!(node.caller(&format!("holdfast whoami {KEY}")), "root");
-    assert_eq!(node.caller("HOLDFAST_KEY_FILE=cluster.key holdfast whoami"), "root");
+    assert_eq!(
+        node.caller("HOLDFAST_KEY_FILE=cluster.key holdfast whoami"),
+        "root"
+    );
     node.add_user("ann", Some("viewer"));
 
     let by_password = "HOLDFAST_PASSWORD_FILE=password holdfast --ca-file ca.crt --user";
     assert_eq!(node.caller(&format!("{by_password} ann whoami")), "ann");
     node.fails(&format!("{by_password} bob whoami"), 9, "");
-    node.fails(&format!("{by_password} ann sql 'DROP SOURCE bank'"), 9, "admin");
-    assert!(node.ok(&format!("{by_password} ann sql 'SELECT current_user'")).ends_with("ann"));
+    node.fails(
+        &format!("{by_password} ann sql 'DROP SOURCE bank'"),
+        9,
+        "admin",
+    );
+    assert!(
+        node.ok(&format!("{by_password} ann sql 'SELECT current_user'"))
+            .ends_with("ann")
+    );
     node.fails("holdfast --user ann whoami", 2, "holdfast login");
 
-    let token = node.ok(&format!("holdfast token create ci --role operator --source bank {KEY}"));
+    let token = node.ok(&format!(
+        "holdfast token create ci --role operator --source bank {KEY}"
+    ));
     std::fs::write(node.site.path("token"), format!("\u{feff}{token}\r\n")).expect("a file");
     let by_token = format!("HOLDFAST_TOKEN={token} HOLDFAST_CA_FILE=ca.crt holdfast");
     assert_eq!(node.caller(&format!("{by_token} whoami")), "token:ci");
-    assert_eq!(node.caller("holdfast whoami --token-file token --ca-file ca.crt"), "token:ci");
+    assert_eq!(
+        node.caller("holdfast whoami --token-file token --ca-file ca.crt"),
+        "token:ci"
+    );
     assert_eq!(node.caller(&format!("{by_token} whoami {KEY}")), "root");
-    let typed = node.site.ok(&node.line(&format!("holdfast whoami --token {token} {KEY}")));
+    let typed = node
+        .site
+        .ok(&node.line(&format!("holdfast whoami --token {token} {KEY}")));
     assert!(typed.stderr.contains("HOLDFAST_TOKEN"), "{typed:?}");
     assert!(typed.stdout.contains("token:ci"), "{typed:?}");
     node.fails("HOLDFAST_TOKEN=ci holdfast whoami", 2, "not a token");
-    node.fails(&format!("HOLDFAST_TOKEN={token}x holdfast whoami --ca-file ca.crt"), 9, "");
+    node.fails(
+        &format!("HOLDFAST_TOKEN={token}x holdfast whoami --ca-file ca.crt"),
+        9,
+        "",
+    );
     node.fails(&format!("{by_token} token create --role admin"), 9, "admin");
     let mut shown = node.ok(&format!("holdfast token show ci {KEY}"));
     assert!(shown.contains("operator on source bank"), "{shown}");
@@ -118,23 +141,40 @@ async fn the_command_line_takes_every_kind_of_credential() {
     let root = client(node.site.key_net("cluster.key").await, &node.listen);
     let brief = root.create_token(request).await.expect("a token").secret;
     eventually("the token expires", || async {
-        root.list_tokens().await.ok()?.tokens.pop().filter(|token| token.expired)
+        root.list_tokens()
+            .await
+            .ok()?
+            .tokens
+            .pop()
+            .filter(|token| token.expired)
     })
     .await;
-    node.fails(&format!("HOLDFAST_TOKEN={brief} holdfast whoami --ca-file ca.crt"), 9, "");
+    node.fails(
+        &format!("HOLDFAST_TOKEN={brief} holdfast whoami --ca-file ca.crt"),
+        9,
+        "",
+    );
 
-    let denied = node.ok(&format!("holdfast audit --by token:ci --result denied {KEY}"));
+    let denied = node.ok(&format!(
+        "holdfast audit --by token:ci --result denied {KEY}"
+    ));
     assert!(denied.contains("CreateToken"), "{denied}");
     eventually("the audit file has the entry", || async {
         let text = std::fs::read_to_string(node.site.path("audit.log")).ok()?;
-        let mut entries = text.lines().flat_map(serde_json::from_str::<serde_json::Value>);
+        let mut entries = text
+            .lines()
+            .flat_map(serde_json::from_str::<serde_json::Value>);
         entries.find(|entry| entry["action"] == "RevokeToken")
     })
     .await;
-    shown += &node.ok(&format!("holdfast audit --json {KEY}; holdfast token list --json {KEY}"));
+    shown += &node.ok(&format!(
+        "holdfast audit --json {KEY}; holdfast token list --json {KEY}"
+    ));
     for secret in [&token, &brief, PASSWORD] {
         assert!(!shown.contains(secret) && !typed.stderr.contains(secret));
-        node.ok(&format!("grep -rqF -e {secret} data node.log audit.log; test $? = 1"));
+        node.ok(&format!(
+            "grep -rqF -e {secret} data node.log audit.log; test $? = 1"
+        ));
     }
 }
 
@@ -144,10 +184,21 @@ async fn a_login_keeps_a_token_for_its_own_cluster_only() {
     node.add_user("ann", Some("viewer"));
     let profile = ".config/holdfast/profile.json";
     let login = "holdfast login ann --password-file password";
-    let authority = node.site.ok(&format!("holdfast cert show-ca {KEY} --json")).json();
+    let authority = node
+        .site
+        .ok(&format!("holdfast cert show-ca {KEY} --json"))
+        .json();
     let fingerprint = &authority["fingerprint"];
-    node.fails(&format!("{login} --ca-fingerprint 00ff"), 4, "another fingerprint");
-    node.fails("echo wrong | holdfast login ann --password-file - --ca-file ca.crt", 9, "");
+    node.fails(
+        &format!("{login} --ca-fingerprint 00ff"),
+        4,
+        "another fingerprint",
+    );
+    node.fails(
+        "echo wrong | holdfast login ann --password-file - --ca-file ca.crt",
+        9,
+        "",
+    );
     node.ok(&format!("test ! -e {profile}"));
     node.ok(&format!("{login} --ca-fingerprint {fingerprint}"));
     assert_eq!(node.ok(&format!("stat -c %a {profile}")), "600");
@@ -156,19 +207,38 @@ async fn a_login_keeps_a_token_for_its_own_cluster_only() {
     // The profile supplies the coordinators and the authority, also for the next login.
     let unnamed = "unset HOLDFAST_COORDINATOR;";
     assert_eq!(node.caller(&format!("{unnamed} holdfast whoami")), "ann");
-    node.ok(&format!("{unnamed} holdfast login --password-file password; holdfast job list"));
+    node.ok(&format!(
+        "{unnamed} holdfast login --password-file password; holdfast job list"
+    ));
     node.fails("holdfast setting set max_jobs 5", 9, "admin");
     let other = Node::start(Site::new(), "").await;
-    assert_eq!(node.caller(&format!("holdfast whoami --coordinator {}", other.listen)), "");
+    assert_eq!(
+        node.caller(&format!("holdfast whoami --coordinator {}", other.listen)),
+        ""
+    );
 
-    node.fails(&format!("chmod 644 {profile}; holdfast whoami"), 2, "chmod 600");
+    node.fails(
+        &format!("chmod 644 {profile}; holdfast whoami"),
+        2,
+        "chmod 600",
+    );
     assert_eq!(node.caller(&format!("holdfast whoami {KEY}")), "root");
-    node.ok(&format!("chmod 600 {profile}; cp -p {profile} kept; holdfast logout"));
+    node.ok(&format!(
+        "chmod 600 {profile}; cp -p {profile} kept; holdfast logout"
+    ));
     node.ok(&format!("test ! -e {profile} && holdfast logout"));
     node.fails("HOLDFAST_PROFILE=kept holdfast whoami", 9, "");
     let expire = r#"sed -i 's/"expires": "2.../"expires": "2001/' kept"#;
-    node.fails(&format!("{expire}; HOLDFAST_PROFILE=kept holdfast whoami"), 9, "holdfast login ann");
-    node.fails("echo '{' >kept; HOLDFAST_PROFILE=kept holdfast whoami", 2, "damaged");
+    node.fails(
+        &format!("{expire}; HOLDFAST_PROFILE=kept holdfast whoami"),
+        9,
+        "holdfast login ann",
+    );
+    node.fails(
+        "echo '{' >kept; HOLDFAST_PROFILE=kept holdfast whoami",
+        2,
+        "damaged",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -181,9 +251,16 @@ async fn psql_and_prometheus_get_tls_without_set_up() {
         let psql = node.psql(&format!("{tls} user={user} password={password}"));
         format!("{psql} -c 'SELECT current_user FROM [SHOW CLUSTER]'")
     };
-    assert_eq!(node.ok(&ask("ann channel_binding=require", PASSWORD)), "ann");
+    assert_eq!(
+        node.ok(&ask("ann channel_binding=require", PASSWORD)),
+        "ann"
+    );
     assert_eq!(node.ok(&ask("token", &token)), "token:ci");
-    for (user, password) in [("ann", "wrong"), ("stranger", PASSWORD), ("token", PASSWORD)] {
+    for (user, password) in [
+        ("ann", "wrong"),
+        ("stranger", PASSWORD),
+        ("token", PASSWORD),
+    ] {
         node.fails(&ask(user, password), 2, "password authentication failed");
     }
 
@@ -195,7 +272,10 @@ async fn psql_and_prometheus_get_tls_without_set_up() {
     };
     assert!(scrape("https", &token).contains("holdfast_open"));
     assert!(scrape("http", "hft_wrong").starts_with("HTTP/1.1 401"));
-    node.ok(&format!("curl -sf --noproxy '*' http://{}/metrics", node.metrics));
+    node.ok(&format!(
+        "curl -sf --noproxy '*' http://{}/metrics",
+        node.metrics
+    ));
 
     // An open session loses its rights with its token.
     let psql = node.psql(&format!("user=token password={token}"));
@@ -204,23 +284,37 @@ async fn psql_and_prometheus_get_tls_without_set_up() {
     node.fails(&session, 1, "28000");
     assert!(scrape("https", &token).starts_with("HTTP/1.1 401"));
     for secret in [&token, PASSWORD] {
-        node.ok(&format!("grep -rqF -e {secret} data node.log audit.log; test $? = 1"));
+        node.ok(&format!(
+            "grep -rqF -e {secret} data node.log audit.log; test $? = 1"
+        ));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_certificate_names_its_user_on_both_ports() {
     let site = Site::new();
-    for command in ["create-ca", "create-node 127.0.0.1", "create-client ann", "create-client bob"] {
+    for command in [
+        "create-ca",
+        "create-node 127.0.0.1",
+        "create-client ann",
+        "create-client bob",
+    ] {
         site.ok(&format!("holdfast cert {command} {OWN}"));
     }
     let node = Node::start(site, "--secure --certs-dir ./certs").await;
     node.add_user("ann", Some("viewer"));
     node.add_user("boss", Some("admin"));
-    assert_eq!(node.caller("holdfast whoami --certs-dir certs --user ann"), "ann");
+    assert_eq!(
+        node.caller("holdfast whoami --certs-dir certs --user ann"),
+        "ann"
+    );
     assert_eq!(node.caller("holdfast whoami --certs-dir certs"), "root");
     node.fails("holdfast job list --certs-dir certs --user bob", 9, "");
-    node.fails("holdfast job list --certs-dir certs --user boss", 2, "client.boss.crt");
+    node.fails(
+        "holdfast job list --certs-dir certs --user boss",
+        2,
+        "client.boss.crt",
+    );
     let login = "holdfast login ann --password-file password";
     node.fails(&format!("{login} --ca-fingerprint 00"), 2, "--ca-file");
     node.ok(&format!("{login} --certs-dir certs && holdfast job list"));
@@ -251,7 +345,8 @@ async fn every_statement_is_held_to_the_roles_of_its_session() {
         let psql = node.psql(&format!("user={user} password={PASSWORD}"));
         node.ok(&format!("{psql} -f script.sql"))
     };
-    let secure = format!("SET CLUSTER SETTING require_authentication = true; ALLOW STORE '{collection}'");
+    let secure =
+        format!("SET CLUSTER SETTING require_authentication = true; ALLOW STORE '{collection}'");
     node.ok(&format!("holdfast sql {KEY} \"{secure}\""));
     let first = |output: String| output.split('|').next().unwrap_or_default().to_owned();
     let job = first(run("operator", &format!("BACKUP INTO '{collection}'")));
@@ -271,14 +366,19 @@ async fn every_statement_is_held_to_the_roles_of_its_session() {
         .collect();
     let script = rules.iter().map(|(_, sql)| {
         let sql = (sql.replace("1002", &schedule)).replace(" 1001", &format!(" {job}"));
-        let sql = sql.replace("MEMBER", &node.member).replace("file:///c", &collection);
+        let sql = sql
+            .replace("MEMBER", &node.member)
+            .replace("file:///c", &collection);
         format!("{sql};\n\\echo state :SQLSTATE\n")
     });
     let script: String = script.collect();
     let mut wrong = Vec::new();
     for role in roles {
         let output = run(role, &script);
-        let states: Vec<&str> = output.lines().filter_map(|it| it.strip_prefix("state ")).collect();
+        let states: Vec<&str> = output
+            .lines()
+            .filter_map(|it| it.strip_prefix("state "))
+            .collect();
         assert_eq!(states.len(), rules.len(), "{output}");
         for ((rule, sql), state) in rules.iter().zip(states) {
             let is_right = match *rule {
@@ -307,7 +407,10 @@ async fn authentication_is_turned_on_while_a_job_runs() {
     // A key file in the environment never gets in the way of a released script.
     node.ok("holdfast init --key-file other.key");
     for file in ["missing.key", "other.key"] {
-        assert_eq!(node.caller(&format!("HOLDFAST_KEY_FILE={file} holdfast whoami")), "");
+        assert_eq!(
+            node.caller(&format!("HOLDFAST_KEY_FILE={file} holdfast whoami")),
+            ""
+        );
     }
     node.add_user("ann", None);
     let trusted = format!("{} -c 'SHOW JOBS'", node.psql("user=anybody"));
@@ -324,11 +427,19 @@ async fn authentication_is_turned_on_while_a_job_runs() {
     let submit = "holdfast backup slow INTO ./backups --detach --json";
     let job = node.site.ok(&node.line(submit)).json()["job"].to_string();
 
-    let before = node.site.ok(&node.line(&format!("holdfast status --security --json {KEY}"))).json();
+    let before = node
+        .site
+        .ok(&node.line(&format!("holdfast status --security --json {KEY}")))
+        .json();
     assert_eq!(before["users_without_roles"][0], "ann");
     let clients = before["anonymous_clients"].to_string();
-    assert!(clients.contains("grpc") && clients.contains("sql"), "{before}");
-    node.ok(&format!("holdfast setting set require_authentication 1 {KEY}"));
+    assert!(
+        clients.contains("grpc") && clients.contains("sql"),
+        "{before}"
+    );
+    node.ok(&format!(
+        "holdfast setting set require_authentication 1 {KEY}"
+    ));
     node.fails(&format!("holdfast job show {job}"), 9, "");
     node.fails(&trusted, 2, "no password supplied");
     slow.freeze(false);
@@ -356,11 +467,18 @@ async fn a_coordinator_beyond_loopback_says_that_it_is_open() {
     );
     let is_open = || {
         let seen = site.ok(&look).stdout;
-        let mut gauges = seen.lines().filter(|line| line.starts_with("holdfast_open"));
-        (seen.contains("status --security"), gauges.any(|line| line.ends_with(" 1.0")))
+        let mut gauges = seen
+            .lines()
+            .filter(|line| line.starts_with("holdfast_open"));
+        (
+            seen.contains("status --security"),
+            gauges.any(|line| line.ends_with(" 1.0")),
+        )
     };
     assert_eq!(is_open(), (true, true));
-    site.ok(&format!("holdfast setting set require_authentication 1 --coordinator {near} {KEY}"));
+    site.ok(&format!(
+        "holdfast setting set require_authentication 1 --coordinator {near} {KEY}"
+    ));
     assert_eq!(is_open(), (false, false));
 }
 

@@ -13,11 +13,14 @@ const RULES: &str = include_str!("../../../../tests/tests/security/statements.tx
 
 #[test]
 fn every_statement_has_a_rule() {
-    let name = |text: &str| -> String { text.chars().take_while(char::is_ascii_alphabetic).collect() };
+    let name =
+        |text: &str| -> String { text.chars().take_while(char::is_ascii_alphabetic).collect() };
     let declared = include_str!("../../syntax/ast.rs").lines();
     let declared = declared.skip_while(|line| !line.contains("enum Statement"));
     let variants = declared.take_while(|line| *line != "}");
-    let variants = variants.filter_map(|line| line.strip_prefix("    ")).map(name);
+    let variants = variants
+        .filter_map(|line| line.strip_prefix("    "))
+        .map(name);
     let variants: BTreeSet<String> = variants.filter(|name| !name.is_empty()).collect();
     assert!(variants.len() > 50, "{variants:?}");
 
@@ -40,21 +43,55 @@ async fn privileges_become_roles_and_say_so() {
     let scene = Scene::new(FakeCluster::new());
     for (sql, asked, notice) in [
         ("GRANT admin TO u", r#"("grant", "u", "admin", "")"#, None),
-        ("GRANT viewer ON SOURCE s TO u", r#"("grant", "u", "viewer", "s")"#, None),
-        ("GRANT SYSTEM BACKUP TO u", "operator", Some("BACKUP grants the role operator")),
-        ("GRANT SYSTEM CONTROLJOB TO u", "operator", Some("may back up")),
+        (
+            "GRANT viewer ON SOURCE s TO u",
+            r#"("grant", "u", "viewer", "s")"#,
+            None,
+        ),
+        (
+            "GRANT SYSTEM BACKUP TO u",
+            "operator",
+            Some("BACKUP grants the role operator"),
+        ),
+        (
+            "GRANT SYSTEM CONTROLJOB TO u",
+            "operator",
+            Some("may back up"),
+        ),
         ("GRANT SYSTEM VIEWJOB TO u", "viewer", Some("role viewer")),
-        ("GRANT RESTORE ON SOURCE s TO u", r#""restorer", "s""#, Some("role restorer")),
-        ("GRANT SYSTEM ALL PRIVILEGES TO u", "admin", Some("may do everything")),
-        ("REVOKE SYSTEM BACKUP FROM ann", "operator", Some("revokes the role operator")),
-        ("REVOKE admin FROM bob", "revoke", Some("did not have the role admin on the cluster")),
+        (
+            "GRANT RESTORE ON SOURCE s TO u",
+            r#""restorer", "s""#,
+            Some("role restorer"),
+        ),
+        (
+            "GRANT SYSTEM ALL PRIVILEGES TO u",
+            "admin",
+            Some("may do everything"),
+        ),
+        (
+            "REVOKE SYSTEM BACKUP FROM ann",
+            "operator",
+            Some("revokes the role operator"),
+        ),
+        (
+            "REVOKE admin FROM bob",
+            "revoke",
+            Some("did not have the role admin on the cluster"),
+        ),
     ] {
         let (result, notices) = scene.run_with(sql, &[]).await;
         result.expect(sql);
         let calls = scene.cluster.asked();
-        assert!(calls.len() == 1 && calls[0].contains(asked), "{sql}: {calls:?}");
+        assert!(
+            calls.len() == 1 && calls[0].contains(asked),
+            "{sql}: {calls:?}"
+        );
         assert_eq!(notices.len(), usize::from(notice.is_some()), "{sql}");
-        assert!(notice.is_none_or(|text| notices[0].contains(text)), "{notices:?}");
+        assert!(
+            notice.is_none_or(|text| notices[0].contains(text)),
+            "{notices:?}"
+        );
     }
     let calls = scene.asks("GRANT operator, BACKUP, restorer TO a, b").await;
     assert_eq!(calls.lines().count(), 4, "{calls}");
@@ -79,8 +116,13 @@ fn a_grant_that_would_give_far_more_than_it_says_is_refused() {
 #[tokio::test]
 async fn tokens_and_stores_are_managed_and_shown() {
     let scene = Scene::new(FakeCluster::new());
-    let asked = scene.asks("CREATE TOKEN ci WITH ROLE viewer ON SOURCE s EXPIRES IN '2h'").await;
-    assert!(asked.contains("source: \"s\"") && asked.contains("7200000"), "{asked}");
+    let asked = scene
+        .asks("CREATE TOKEN ci WITH ROLE viewer ON SOURCE s EXPIRES IN '2h'")
+        .await;
+    assert!(
+        asked.contains("source: \"s\"") && asked.contains("7200000"),
+        "{asked}"
+    );
     for lifetime in ["0d", "soon", "12m"] {
         let sql = format!("CREATE TOKEN ci WITH ROLE viewer EXPIRES IN '{lifetime}'");
         assert_eq!(scene.error(&sql).await.state, "22023", "{sql}");
@@ -101,6 +143,8 @@ async fn tokens_and_stores_are_managed_and_shown() {
     ] {
         assert_eq!(scene.rows(sql).await.rows.len(), count, "{sql}");
     }
-    let all = scene.rows("SELECT count(DISTINCT id) FROM [SHOW AUDIT LOG]").await;
+    let all = scene
+        .rows("SELECT count(DISTINCT id) FROM [SHOW AUDIT LOG]")
+        .await;
     assert_eq!(all.rows, [[Value::Int(2500)]]);
 }

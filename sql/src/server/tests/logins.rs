@@ -175,7 +175,10 @@ async fn a_token_is_asked_for_only_where_nobody_can_read_it() {
     let (scene, authority) = encrypted(far(), access).await;
     let valid = config("token", Some(TOKEN));
     let (code, message, _) = refusal(log_in(&scene, &valid).await);
-    assert_eq!((code.as_str(), message.as_str()), ("28000", "logins with a token must be encrypted"));
+    assert_eq!(
+        (code.as_str(), message.as_str()),
+        ("28000", "logins with a token must be encrypted")
+    );
     let client = log_in_by_tls(&scene, &valid, authority.client(false)).await;
     assert_eq!(current_user(&client.expect("let in")).await, "token:ci");
     let wrong = config("token", Some("hft_wrong"));

@@ -70,9 +70,9 @@ impl Parser<'_> {
         let others = ["DATABASE", "TABLE", "SCHEMA", "EXTERNAL"];
         if others.iter().any(|word| self.peek_is(0, word)) {
             let error = SqlError::meaningless("a role covers a whole source or the whole cluster");
-            return Err(self.point(error.hint(
-                "write ON SOURCE name; for a connection, ALLOW STORE 'external://NAME'",
-            )));
+            return Err(self.point(
+                error.hint("write ON SOURCE name; for a connection, ALLOW STORE 'external://NAME'"),
+            ));
         }
         self.expect("SOURCE")?;
         self.name("the name of a source").map(Some)

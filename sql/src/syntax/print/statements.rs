@@ -263,7 +263,8 @@ impl Printer<'_, '_> {
             Statement::ShowGrants { scope, user } => {
                 self.put("SHOW GRANTS")?;
                 scope.iter().try_for_each(|scope| self.scope(scope))?;
-                user.iter().try_for_each(|user| self.with_name(" FOR", user))
+                user.iter()
+                    .try_for_each(|user| self.with_name(" FOR", user))
             }
             Statement::CreateToken(token) => {
                 self.with_name("CREATE TOKEN", &token.name)?;
