@@ -1,6 +1,6 @@
 //! One line in the log for each change that was asked for. Who asked stands in the line too: front ends put it into the span of the request.
 
-use holdfast_ledger::{Action, Outcome};
+use holdfast_ledger::{AccessChange, Action, Outcome};
 use holdfast_types::{ControlVerb, ErrorCode, Fault, ScheduleVerb};
 
 /// Tells what a command has changed, unless it is one of the leader's own.
@@ -91,6 +91,15 @@ fn describe(action: &Action) -> Option<String> {
             false => format!("user {} created", user.name),
         },
         Action::DropUser { user } => format!("user {user} dropped"),
+        Action::Access(change) => match change {
+            AccessChange::Grant(user, grant) => format!("user {user} granted {grant}"),
+            AccessChange::Revoke(user, grant) => format!("user {user} no longer has {grant}"),
+            AccessChange::CreateToken { token, .. } => format!("token {} created", token.name),
+            AccessChange::RevokeToken(name) => format!("token {name} revoked"),
+            AccessChange::Allow(store) => format!("store {} allowed", store.prefix),
+            AccessChange::Disallow(store) => format!("store {} disallowed", store.prefix),
+            AccessChange::Record { .. } => return None,
+        },
         // What the leader does by itself.
         Action::InitCluster { .. }
         | Action::RegisterWorker { .. }

@@ -18,6 +18,7 @@
 
 #![warn(missing_debug_implementations)]
 
+mod access;
 mod actors;
 mod api;
 mod asking;
@@ -49,6 +50,7 @@ mod spec_cache;
 mod submit;
 mod worker_backoffs;
 
+pub use access::AuditSink;
 pub use api::{ControlLimits, ControlService, Coordinator, MAX_CONTROL_MESSAGE, PASSED_ON};
 pub use config::{ApplyHook, Bootstrap, CoordinatorConfig, ViolationHook};
 pub use holdfast_raft::RaftConfig;

@@ -11,12 +11,15 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
+use crate::access::call;
 use crate::change_log;
 
 /// The longest latency that the histogram tells from longer ones, in microseconds.
 const LONGEST_LATENCY_US: u64 = 60_000_000;
 /// Significant digits of the histogram: 1 % is more than a reader needs.
 const DIGITS: u8 = 2;
+/// How long a change waits for the leader of a new cluster to raise the command level.
+const UPGRADE_PATIENCE: Duration = Duration::from_secs(7);
 
 /// How long proposals took on this node, from handing them over to their outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -40,6 +43,8 @@ pub(crate) struct Replica {
     failures: AtomicU64,
     /// A coordinator of an earlier release, and the level of the commands that it reads.
     older: Mutex<Option<(NodeId, u32)>>,
+    /// The state shows everything that was acknowledged before this monotonic time.
+    current_as_of: Mutex<Option<Duration>>,
 }
 
 impl fmt::Debug for Replica {
@@ -59,6 +64,7 @@ impl Replica {
             latency: Mutex::new(latency),
             failures: AtomicU64::new(0),
             older: Mutex::new(None),
+            current_as_of: Mutex::new(None),
         }
     }
 
@@ -67,11 +73,12 @@ impl Replica {
         &self.node
     }
 
-    /// A change, stamped with the present time.
+    /// A change, stamped with the present time and with the call that asks for it.
     pub(crate) fn stamp(&self, action: Action) -> Command {
         Command {
             at: self.env.clock.now(),
             action,
+            call: call::unrecorded_entry().filter(|_| self.is_upgraded()),
         }
     }
 
@@ -93,6 +100,9 @@ impl Replica {
                 .unwrap_or_else(PoisonError::into_inner)
                 .saturating_record(took);
         }
+        if command.call.is_some() && outcome.as_ref().is_ok_and(Outcome::took_effect) {
+            call::note_recorded();
+        }
         self.note_failures(&outcome);
         change_log::note(&command.action, &outcome);
         outcome
@@ -107,13 +117,7 @@ impl Replica {
     fn check_level(&self, action: &Action) -> Result<(), Fault> {
         let older = *self.older.lock().unwrap_or_else(PoisonError::into_inner);
         match older {
-            Some((node, level)) if action.level() > level => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "coordinator {node} runs an earlier release, which does not know this change"
-                ),
-            )
-            .hint("finish the upgrade first: coordinators, then workers")),
+            Some((node, level)) if action.level() > level => Err(runs_earlier_release(node)),
             _ => Ok(()),
         }
     }
@@ -156,7 +160,36 @@ impl Replica {
 
     /// Returns when this node's state shows everything that was acknowledged before.
     pub(crate) async fn linearizable(&self) -> Result<(), Fault> {
-        self.node.linearizable(|_| ()).await
+        let asked = Some(self.env.clock.monotonic());
+        self.node.linearizable(|_| ()).await?;
+        let mut as_of = (self.current_as_of.lock()).unwrap_or_else(PoisonError::into_inner);
+        *as_of = asked.max(*as_of);
+        Ok(())
+    }
+
+    /// Whether this node's state shows everything that was acknowledged more than `age` ago.
+    pub(crate) fn was_current_within(&self, age: Duration) -> bool {
+        let as_of = *(self.current_as_of.lock()).unwrap_or_else(PoisonError::into_inner);
+        as_of.is_some_and(|as_of| self.env.clock.monotonic().saturating_sub(as_of) <= age)
+    }
+
+    /// Waits until every coordinator is known to read this release's commands. In a new cluster,
+    /// that takes a few seconds.
+    pub(crate) async fn await_upgrade(&self) -> Result<(), Fault> {
+        if self.is_upgraded() {
+            return Ok(());
+        }
+        if let Some((node, _)) = *self.older.lock().unwrap_or_else(PoisonError::into_inner) {
+            return Err(runs_earlier_release(node));
+        }
+        let mut applied = self.applied();
+        let raised = async { while !self.is_upgraded() && applied.changed().await.is_ok() {} };
+        drop(tokio::time::timeout(UPGRADE_PATIENCE, raised).await);
+        self.is_upgraded().then_some(()).ok_or_else(|| {
+            let message = "not every coordinator has confirmed that it knows this change";
+            Fault::new(ErrorCode::FailedPrecondition, message)
+                .hint("see with `holdfast status` that all of them run, and run this release")
+        })
     }
 
     /// Whether this node leads and a quorum has confirmed it just now.
@@ -224,6 +257,13 @@ impl Replica {
 /// The term in which this node itself leads, if it does.
 pub(crate) fn own_term(leadership: &Leadership) -> Option<u64> {
     leadership.is_self.then_some(leadership.term)
+}
+
+fn runs_earlier_release(node: NodeId) -> Fault {
+    let message =
+        format!("coordinator {node} runs an earlier release, which does not know this change");
+    Fault::new(ErrorCode::FailedPrecondition, message)
+        .hint("finish the upgrade first: coordinators, then workers")
 }
 
 /// A command has an outcome of another kind: a defect.

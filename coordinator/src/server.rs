@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic_health::server::HealthReporter;
 
+use crate::access::{self, Access};
 use crate::actors::leader::Leader;
 use crate::api::{ControlService, Coordinator, Peers, init_cluster, watch_peers};
 use crate::config::{Bootstrap, CoordinatorConfig};
@@ -57,6 +58,7 @@ impl Coordinator {
         stores: Arc<dyn StoreProvider>,
     ) -> Result<CoordinatorHandle, Fault> {
         plaintext::recall(&config, &env).await;
+        let required_before = access::switch::recall(&config, &env).await;
         let listener = env.net.listen(&config.listen).await.map_err(|error| {
             Fault::new(
                 ErrorCode::Unavailable,
@@ -79,17 +81,19 @@ impl Coordinator {
             ids: JobIds::new(config.raft.node),
             current_term: CurrentTerm::default(),
             peers: Peers::default(),
+            access: Access::new(&address, required_before),
             closing: CancellationToken::new(),
             keys: KeyService::new(env.clone()),
             config,
             env,
             stores,
         });
-        let api = Coordinator::new(Arc::clone(&core), true);
+        let api = Coordinator::new(Arc::clone(&core));
         let server = serve(&core, &api, listener);
         let leader = Leader::start(Arc::clone(&core));
         tokio::spawn(watch_peers(Arc::clone(&core)));
         tokio::spawn(plaintext::end_after_upgrade(Arc::clone(&core)));
+        access::start(&core);
         let handle = CoordinatorHandle {
             core,
             api,
@@ -108,8 +112,7 @@ fn serve(
     api: &Coordinator,
     listener: Box<dyn holdfast_env::Listener>,
 ) -> JoinHandle<()> {
-    let local = Coordinator::new(Arc::clone(core), false);
-    let control = ControlService::new(Arc::new(api.clone()), Arc::new(local), core.config.limits);
+    let control = ControlService::new(api, core.config.limits);
     let (reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(Arc::clone(core), reporter));
     let nodes = NodesOnly::new(core.config.plaintext.clone(), Arc::clone(&core.env.clock));
@@ -194,7 +197,8 @@ impl CoordinatorHandle {
         &self.address
     }
 
-    /// The node's API, without a wire in between.
+    /// The node's API, without a wire in between. It checks no rights: a front end that serves
+    /// other callers gets theirs from [`holdfast_client::Logins::log_in`].
     #[must_use]
     pub fn api(&self) -> Coordinator {
         self.api.clone()
@@ -238,6 +242,7 @@ impl CoordinatorHandle {
 
     /// Stops: hands leadership over if it can, ends every stream, and lets the data directory go.
     pub async fn shutdown(mut self) {
+        access::audit::close(&self.core).await;
         self.core.replica.node().shutdown().await;
         if let Some(present) = self.core.current_term.present() {
             present.term.over.cancel();

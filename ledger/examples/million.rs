@@ -39,6 +39,7 @@ struct Cluster {
 impl Cluster {
     fn apply(&mut self, action: Action) -> (Outcome, Vec<Effect>) {
         let command = Command {
+            call: None,
             at: Timestamp::from_millis(1),
             action,
         };

@@ -171,6 +171,7 @@ mod tests {
 
     fn command(action: Action) -> Command {
         Command {
+            call: None,
             at: Timestamp::from_millis(7),
             action,
         }

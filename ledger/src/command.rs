@@ -10,6 +10,8 @@ use holdfast_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::access::AccessChange;
+use crate::audit::AuditEntry;
 use crate::job_body::ExpiredChain;
 use crate::keep::LastExpiry;
 use crate::settings::Setting;
@@ -26,6 +28,10 @@ pub struct Command {
     pub at: Timestamp,
     /// What changes.
     pub action: Action,
+    /// The call that asked for it. If the command takes effect, this enters the audit log, and the
+    /// caller owns the job or schedule that the command creates.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub call: Option<Box<AuditEntry>>,
 }
 
 /// What changes. Append variants at the end only: their order is part of the encoding.
@@ -251,7 +257,7 @@ pub enum Action {
         /// Whether there must be one of this name already; otherwise there must be none.
         alter: bool,
     },
-    /// Forgets a user. Sessions that are open go on.
+    /// Forgets a user, with their roles and login tokens.
     DropUser {
         /// Which.
         user: UserName,
@@ -317,6 +323,8 @@ pub enum Action {
         /// See [`COMMAND_LEVEL`].
         level: u32,
     },
+    /// Changes roles, tokens or allowed stores, or adds to the audit log.
+    Access(AccessChange),
 }
 
 impl Action {
@@ -325,7 +333,10 @@ impl Action {
     pub fn level(&self) -> u32 {
         match self {
             Self::Batch(actions) => actions.iter().map(Self::level).max().unwrap_or(0),
-            Self::SetSetting { name, .. } => u32::from(name == Setting::OutageLimit.name()),
+            Self::SetSetting { name, .. } => {
+                let added = [Setting::OutageLimit, Setting::RequireAuthentication];
+                u32::from(added.iter().any(|setting| setting.name() == name))
+            }
             // No user requests these.
             Self::Reports { .. }
             | Self::FormerHoldReleased { .. }

@@ -9,6 +9,7 @@ use holdfast_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::access::Principal;
 use crate::job_body::JobBody;
 use crate::job_note::{JobNote, MAX_JOB_NOTES, MAX_JOB_PROBLEMS, Problems, remember};
 use crate::member_state::MemberState;
@@ -119,6 +120,8 @@ pub struct Job {
     /// For whom it waits.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub(crate) outages: Vec<Outage>,
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub(crate) owner: Principal,
 }
 
 impl Job {
@@ -145,6 +148,12 @@ impl Job {
     #[must_use]
     pub fn kind(&self) -> JobKind {
         self.spec.kind()
+    }
+
+    /// Who submitted it, or owns its schedule.
+    #[must_use]
+    pub fn owner(&self) -> &Principal {
+        &self.owner
     }
 
     /// The client's idempotency key.

@@ -1,7 +1,7 @@
 //! gRPC over [`Net`].
 
 use futures::Stream;
-use holdfast_env::{Connection, Listener, Net, Socket};
+use holdfast_env::{Connection, Identity, Listener, Net, Socket, is_loopback};
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -38,6 +38,8 @@ pub struct ChannelOptions {
     pub keep_alive_interval: Duration,
     /// Until an unanswered ping closes the connection.
     pub keep_alive_timeout: Duration,
+    /// Calls carry credentials, so a connection to another machine must be encrypted.
+    pub confidential: bool,
 }
 
 impl Default for ChannelOptions {
@@ -47,6 +49,7 @@ impl Default for ChannelOptions {
             call_timeout: Some(Duration::from_secs(5)),
             keep_alive_interval: Duration::from_secs(2),
             keep_alive_timeout: Duration::from_secs(2),
+            confidential: false,
         }
     }
 }
@@ -74,6 +77,11 @@ pub fn channel(
             async move {
                 let address = uri.authority().map(ToString::to_string).unwrap_or_default();
                 let connection = net.connect_within(&address, timeout).await?;
+                let is_plaintext = *connection.identity.get() == Identity::Plaintext;
+                if options.confidential && is_plaintext && !is_loopback(&connection.peer) {
+                    let message = "it offers no TLS, and credentials are never sent without";
+                    return Err(io::Error::other(message));
+                }
                 Ok::<_, io::Error>(hyper_util::rt::TokioIo::new(IncomingSocket {
                     socket: connection.socket,
                     peer: Peer {

@@ -170,7 +170,10 @@ impl Script {
                 address: coordinator_address(node),
             })
             .collect();
-        let request = v1::InitClusterRequest { members };
+        let request = v1::InitClusterRequest {
+            members,
+            secure: true,
+        };
         // Asked of the first alone, as an operator would.
         let first = GrpcClient::new(
             self.env.clone(),

@@ -266,7 +266,10 @@ impl Cluster {
                 address: address.clone(),
             })
             .collect();
-        let request = v1::InitClusterRequest { members };
+        let request = v1::InitClusterRequest {
+            members,
+            secure: false,
+        };
         eventually("the cluster takes its identity", || async {
             match self.client.init_cluster(request.clone()).await {
                 Ok(_) => Some(()),

@@ -196,6 +196,10 @@ name_id! {
     ConnectionName, "connection"
 }
 name_id! {
+    /// The name of a token, by which it is listed and revoked.
+    TokenName, "token"
+}
+name_id! {
     /// A client's idempotency key: the same key never makes two jobs.
     RequestKey, "request key"
 }
@@ -247,6 +251,13 @@ impl RequestKey {
     #[must_use]
     pub fn of_last_incremental(schedule: ScheduleId, full: JobId) -> Self {
         Self(format!("{RUN}{schedule}-{full}{LAST}"))
+    }
+
+    /// The schedule whose run, expiry or last incremental has this key.
+    #[must_use]
+    pub fn schedule(&self) -> Option<ScheduleId> {
+        let (id, _) = self.0.strip_prefix(RUN)?.split_once('-')?;
+        id.parse().ok().map(ScheduleId)
     }
 
     /// Whether it is the key of an expiry that a schedule brought about.

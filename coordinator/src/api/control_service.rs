@@ -1,4 +1,4 @@
-//! The gRPC `Control` service over any [`ControlApi`].
+//! The gRPC `Control` service over the [`ControlApi`] of each request's caller.
 //!
 //! Every request is bounded in size (see [`MAX_CONTROL_MESSAGE`]), in number (a semaphore; more are refused with
 //! `ResourceExhausted` and not queued, so that a flood of requests costs the cluster nothing) and in time.
@@ -8,11 +8,10 @@ use futures::stream::BoxStream;
 use holdfast_client::ControlApi;
 use holdfast_proto::v1::control_server::{Control, ControlServer};
 use holdfast_proto::{CallKind, fault_to_status, v1};
-use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-use super::ControlLimits;
 use super::gate::{RequestLimiter, late};
+use super::{ControlLimits, Coordinator};
 
 /// The largest control request, in bytes. The largest legal one, a source with a few thousand members, is far below.
 pub const MAX_CONTROL_MESSAGE: usize = 1024 * 1024;
@@ -26,17 +25,12 @@ pub struct ControlService {
 }
 
 impl ControlService {
-    /// A service that answers with `api`, and requests that another coordinator passed on with `local`, which must not pass them on
-    /// again.
-    pub fn new(
-        api: Arc<dyn ControlApi>,
-        local: Arc<dyn ControlApi>,
-        limits: ControlLimits,
-    ) -> Self {
+    /// The service of a coordinator.
+    pub fn new(api: &Coordinator, limits: ControlLimits) -> Self {
         Self {
             limits,
-            requests: RequestLimiter::new(Arc::clone(&api), Arc::clone(&local), limits.requests),
-            watches: RequestLimiter::new(api, local, limits.watches),
+            requests: RequestLimiter::new(api.clone(), limits.requests),
+            watches: RequestLimiter::new(api.clone(), limits.watches),
         }
     }
 
@@ -45,7 +39,7 @@ impl ControlService {
         &self,
         request: Request<v1::GetJobRequest>,
     ) -> Result<Response<WatchStream>, Status> {
-        let entered = self.watches.enter(&request)?;
+        let entered = self.watches.enter(&request).await?;
         let job = request.into_inner().job;
         let opened = tokio::time::timeout(self.limits.short, entered.api.watch_job(job)).await;
         let stream = opened
@@ -169,4 +163,22 @@ control_service! {
         |api, request| api.set_setting(&request.name, request.value)
             .await
             .map(|()| v1::SetSettingResponse {});
+    grant_role(RoleRequest) -> RoleResponse: Mutation, short;
+    revoke_role(RoleRequest) -> RoleResponse: Mutation, short;
+    list_grants(ListGrantsRequest) -> ListGrantsResponse: Repeatable, short;
+    create_token(CreateTokenRequest) -> NewToken: Mutation, short;
+    list_tokens(ListTokensRequest) -> ListTokensResponse: Repeatable, short,
+        |api, _| api.list_tokens().await;
+    revoke_token(RevokeTokenRequest) -> RevokeTokenResponse: Mutation, short,
+        |api, request| api.revoke_token(&request.name).await.map(|()| v1::RevokeTokenResponse {});
+    login(LoginRequest) -> NewToken: Mutation, short;
+    who_am_i(WhoAmIRequest) -> Caller: Repeatable, short,
+        |api, _| api.who_am_i().await;
+    allow_store(AllowedStore) -> AllowStoreResponse: Mutation, short;
+    disallow_store(AllowedStore) -> AllowStoreResponse: Mutation, short;
+    list_allowed_stores(ListAllowedStoresRequest) -> ListAllowedStoresResponse: Repeatable, short,
+        |api, _| api.list_allowed_stores().await;
+    list_audit(ListAuditRequest) -> ListAuditResponse: Repeatable, short;
+    security_status(SecurityStatusRequest) -> SecurityStatusResponse: Repeatable, short,
+        |api, _| api.security_status().await;
 }

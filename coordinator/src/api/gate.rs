@@ -1,4 +1,5 @@
-//! The entry of the control service: requests are bounded in number and in time.
+//! The entry of the control service: callers are authenticated, and their requests are bounded in
+//! number and in time.
 
 use futures::future::BoxFuture;
 use holdfast_client::ControlApi;
@@ -8,37 +9,40 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status};
-use tracing::Instrument;
 
-use super::PASSED_ON;
+use super::Coordinator;
+use crate::access::{Guard, login};
 
 /// Bounds the number of concurrent requests.
 #[derive(Debug)]
 pub(super) struct RequestLimiter {
-    api: Arc<dyn ControlApi>,
-    local: Arc<dyn ControlApi>,
+    api: Coordinator,
     room: Arc<Semaphore>,
 }
 
 /// An admitted request. It counts against the limit until it is dropped.
 pub(super) struct RequestPermit {
     /// Who answers it.
-    pub(super) api: Arc<dyn ControlApi>,
+    pub(super) api: Guard,
     _permit: OwnedSemaphorePermit,
 }
 
 impl RequestLimiter {
-    /// One with room for so many at once. `local` answers what another coordinator passed on.
-    pub(super) fn new(api: Arc<dyn ControlApi>, local: Arc<dyn ControlApi>, room: usize) -> Self {
+    /// One with room for so many at once.
+    pub(super) fn new(api: Coordinator, room: usize) -> Self {
         Self {
             api,
-            local,
             room: Arc::new(Semaphore::new(room)),
         }
     }
 
-    /// Lets a request in, or refuses it at once.
-    pub(super) fn enter<T>(&self, request: &Request<T>) -> Result<RequestPermit, Status> {
+    /// Lets a request in, or refuses it. Strangers are refused before they take up room.
+    pub(super) async fn enter<T: Sync>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<RequestPermit, Status> {
+        let api = login::of_request(&self.api, &Peer::of(request), request.metadata()).await;
+        let api = api.map_err(|fault| fault_to_status(&fault))?;
         let permit = Arc::clone(&self.room).try_acquire_owned().map_err(|_| {
             fault_to_status(
                 &Fault::new(
@@ -48,11 +52,6 @@ impl RequestLimiter {
                 .hint("try again in a moment, or ask another coordinator"),
             )
         })?;
-        let api = if request.metadata().contains_key(PASSED_ON) {
-            Arc::clone(&self.local)
-        } else {
-            Arc::clone(&self.api)
-        };
         Ok(RequestPermit {
             api,
             _permit: permit,
@@ -68,18 +67,11 @@ impl RequestLimiter {
         work: impl for<'a> FnOnce(&'a dyn ControlApi, Q) -> BoxFuture<'a, Result<A, Fault>> + Send,
     ) -> Result<Response<A>, Status>
     where
-        Q: Send,
+        Q: Send + Sync,
         A: Send,
     {
-        let entered = self.enter(&request)?;
-        let span = match kind {
-            // Lines about a change tell who asked for it.
-            CallKind::Mutation => {
-                tracing::info_span!("request", by = %Peer::of(&request).address)
-            }
-            CallKind::Repeatable => tracing::Span::none(),
-        };
-        let work = work(&*entered.api, request.into_inner()).instrument(span);
+        let entered = self.enter(&request).await?;
+        let work = work(&entered.api, request.into_inner());
         match tokio::time::timeout(deadline, work).await {
             Ok(Ok(answer)) => Ok(Response::new(answer)),
             Ok(Err(fault)) => Err(fault_to_status(&fault)),

@@ -47,6 +47,7 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
     let leased = members.map(|member| member.running.len() as u64).sum();
     v1::Job {
         id: job.id().0,
+        owner: job.owner().to_string(),
         kind: job.kind().to_string(),
         description: spec.describe(),
         state: job.state().to_string(),

@@ -369,6 +369,7 @@ mod tests {
         let view = source_view(&source);
         assert!(view.members[0].has_password && view.members[0].password.is_empty());
         let command = Command {
+            call: None,
             at: Timestamp::from_millis(1),
             action: Action::RegisterSource {
                 source: source.clone(),

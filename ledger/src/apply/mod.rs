@@ -1,5 +1,6 @@
 //! One file per group of commands. Everything here is a plain function of the state and the command.
 
+mod access;
 mod cluster;
 mod compaction;
 mod connections;
@@ -26,7 +27,8 @@ use std::collections::BTreeSet;
 
 use holdfast_types::{ErrorCode, Fault, HoldId, JobId, Timestamp};
 
-use crate::command::Action;
+use crate::access::Principal;
+use crate::command::{Action, Command};
 use crate::effect::Effect;
 use crate::job::Job;
 use crate::ledger::Ledger;
@@ -38,6 +40,8 @@ use crate::pending::pending_for_job;
 pub(crate) struct Apply<'a> {
     ledger: &'a mut Ledger,
     at: Timestamp,
+    /// Who asked for the command.
+    caller: Principal,
     /// Jobs that moved to another state or phase: all their pending effects are reported.
     moved: BTreeSet<JobId>,
     /// Holds whose release became pending.
@@ -47,10 +51,11 @@ pub(crate) struct Apply<'a> {
 }
 
 impl<'a> Apply<'a> {
-    pub(crate) fn new(ledger: &'a mut Ledger, at: Timestamp) -> Self {
+    pub(crate) fn new(ledger: &'a mut Ledger, command: &Command) -> Self {
         Self {
             ledger,
-            at,
+            at: command.at,
+            caller: (command.call.as_ref().map(|call| call.caller.clone())).unwrap_or_default(),
             moved: BTreeSet::new(),
             holds: BTreeSet::new(),
             dispatch: false,
@@ -178,6 +183,7 @@ impl<'a> Apply<'a> {
             Action::RaiseLevel { level } => Ok(self.raise_level(*level)),
             Action::PutUser { user, alter } => self.put_user(user, *alter),
             Action::DropUser { user } => self.drop_user(user),
+            Action::Access(change) => self.change_access(change),
         };
         result.unwrap_or_else(Outcome::Refused)
     }

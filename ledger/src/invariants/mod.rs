@@ -3,6 +3,7 @@
 //! [`check`] judges a state by itself; [`Witness`] judges the step from one state to the next.
 //! `docs/INVARIANTS.md` lists them for people.
 
+mod access;
 mod checkpoints;
 mod holds;
 mod jobs;
@@ -59,6 +60,7 @@ pub fn check(ledger: &Ledger) -> Vec<Violation> {
     layers::check_chains(ledger, &mut findings);
     jobs::check_requests(ledger, &mut findings);
     schedules::check(ledger, &mut findings);
+    access::check(ledger, &mut findings);
     findings.0
 }
 

@@ -52,6 +52,8 @@ pub enum InvariantId {
     S3,
     /// See [`InvariantId::sentence`].
     K1,
+    /// See [`InvariantId::sentence`].
+    A1,
 }
 
 impl InvariantId {
@@ -82,6 +84,7 @@ impl InvariantId {
             Self::S2 => "S2",
             Self::S3 => "S3",
             Self::K1 => "K1",
+            Self::A1 => "A1",
         }
     }
 
@@ -124,6 +127,7 @@ impl InvariantId {
                 "how long chains are kept is said for schedules of fulls, whose expiries remove chains of a collection one at a time"
             }
             Self::K1 => "what is computed from the state equals the state",
+            Self::A1 => "no role, token or allowed store outlives its user or its source",
         }
     }
 }

@@ -68,11 +68,15 @@ enum Tag {
     Findings = 13,
     Keeps = 14,
     FormerHolds = 15,
+    Grants = 16,
+    Tokens = 17,
+    AllowedStores = 18,
+    Audit = 19,
 }
 
 impl Tag {
     /// Every tag, with its name in errors.
-    const ALL: [(Self, &str); 15] = [
+    const ALL: [(Self, &str); 19] = [
         (Self::Head, "head"),
         (Self::Sources, "sources"),
         (Self::Workers, "workers"),
@@ -88,6 +92,10 @@ impl Tag {
         (Self::Findings, "findings"),
         (Self::Keeps, "how long chains are kept"),
         (Self::FormerHolds, "holds on former servers"),
+        (Self::Grants, "roles"),
+        (Self::Tokens, "tokens"),
+        (Self::AllowedStores, "allowed stores"),
+        (Self::Audit, "audit log"),
     ];
 
     fn from_byte(byte: u8) -> Option<Self> {

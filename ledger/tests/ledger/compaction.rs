@@ -141,6 +141,7 @@ fn a_compaction_is_read_and_written_as_ever() {
     let (mut world, layers) = with_chain();
     let merged: Vec<_> = layers.iter().collect();
     let command = Command {
+        call: None,
         at: Timestamp::from_millis(50_000),
         action: world.submission(JobSpec::Backup(compaction(&merged, &MEMBERS))),
     };
