@@ -8,7 +8,7 @@ pub(crate) use state::StateDirectory;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_collection::StoreOptions;
-use holdfast_env::Env;
+use holdfast_env::{Env, Net};
 use holdfast_types::{ErrorCode, Fault, JobState, Locality};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,8 +46,16 @@ pub(crate) struct LocalCluster {
     /// `None` while there is no room for them.
     nodes: Option<Nodes>,
     directory: StateDirectory,
-    slots: u32,
-    pg_tools: Option<String>,
+    options: LocalOptions,
+}
+
+/// The options of its worker.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalOptions {
+    pub(crate) slots: u32,
+    pub(crate) pg_tools: Option<String>,
+    /// The network that reaches `mvcc` members which need a cluster key.
+    pub(crate) member_net: Option<Arc<dyn Net>>,
 }
 
 /// What it consists of.
@@ -61,8 +69,7 @@ impl Nodes {
     async fn start(
         env: &Env,
         directory: &StateDirectory,
-        slots: u32,
-        pg_tools: Option<String>,
+        options: LocalOptions,
     ) -> Result<Self, Fault> {
         let key_file = directory.path(KEY_FILE);
         roles::make_key(env, &key_file).await?;
@@ -90,13 +97,14 @@ impl Nodes {
             WorkerRole {
                 id: "local".parse()?,
                 locality: Locality::default(),
-                slots,
+                slots: options.slots,
                 coordinators: vec![coordinator.address.clone()],
                 key_file,
                 security: Security::default(),
                 stores: StoreOptions::default(),
                 work_dir: Some(directory.path("work")),
-                pg_tools,
+                pg_tools: options.pg_tools,
+                member_net: options.member_net,
             },
         )
         .await?;
@@ -115,23 +123,26 @@ impl Nodes {
 impl LocalCluster {
     /// Starts one that leaves nothing behind, and waits until it takes requests.
     pub(crate) async fn start(env: &Env) -> Result<Self, Fault> {
-        Self::start_in(env, StateDirectory::temporary()?, SLOTS, None).await
+        let options = LocalOptions {
+            slots: SLOTS,
+            pg_tools: None,
+            member_net: None,
+        };
+        Self::start_in(env, StateDirectory::temporary()?, options).await
     }
 
     /// Starts one with its state in a directory, and waits until it takes requests.
     pub(crate) async fn start_in(
         env: &Env,
         directory: StateDirectory,
-        slots: u32,
-        pg_tools: Option<String>,
+        options: LocalOptions,
     ) -> Result<Self, Fault> {
-        let nodes = Box::pin(Nodes::start(env, &directory, slots, pg_tools.clone())).await?;
+        let nodes = Box::pin(Nodes::start(env, &directory, options.clone())).await?;
         let cluster = Self {
             api: Arc::clone(&nodes.coordinator.api),
             nodes: Some(nodes),
             directory,
-            slots,
-            pg_tools,
+            options,
         };
         cluster.ready(env).await?;
         Ok(cluster)
@@ -276,8 +287,8 @@ impl LocalCluster {
             () = roles::interrupted() => return Ok(false),
             room = self.room(&context.env) => room?,
         }
-        let (slots, tools) = (self.slots, self.pg_tools.clone());
-        let nodes = Box::pin(Nodes::start(&context.env, &self.directory, slots, tools)).await?;
+        let options = self.options.clone();
+        let nodes = Box::pin(Nodes::start(&context.env, &self.directory, options)).await?;
         self.api = Arc::clone(&nodes.coordinator.api);
         self.nodes = Some(nodes);
         self.ready(&context.env).await?;

@@ -9,7 +9,7 @@ use holdfast_types::{ErrorCode, Fault, MemberName};
 
 use crate::args::{MemberAddress, OneShotArgs, RawAddress};
 use crate::context::Context;
-use crate::local::{KEY_FILE, LocalCluster, StateDirectory};
+use crate::local::{KEY_FILE, LocalCluster, LocalOptions, StateDirectory};
 use crate::password;
 use crate::roles;
 use crate::server_address::{MAINTENANCE, ProcessEnvironment, ServerAddress, resolve};
@@ -53,8 +53,12 @@ impl OneShot {
         directory: StateDirectory,
     ) -> Result<Self, Fault> {
         let streams = arguments.streams;
-        let (slots, tools) = (streams.saturating_add(READY), arguments.pg_tools.clone());
-        let cluster = LocalCluster::start_in(&context.env, directory, slots, tools).await?;
+        let options = LocalOptions {
+            slots: streams.saturating_add(READY),
+            pg_tools: arguments.pg_tools.clone(),
+            member_net: None,
+        };
+        let cluster = LocalCluster::start_in(&context.env, directory, options).await?;
         Ok(Self { cluster, streams })
     }
 

@@ -14,7 +14,7 @@ use holdfast_collection::{StoreOptions, SystemStores};
 use holdfast_coordinator::{
     AuditSink, Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
 };
-use holdfast_env::{Env, is_loopback};
+use holdfast_env::{Env, Net, is_loopback};
 use holdfast_metrics::MetricsServer;
 use holdfast_mvcc::{MvccStore, ServeHandle, serve};
 use holdfast_node::{ClusterKey, Tls};
@@ -85,6 +85,8 @@ pub(crate) struct WorkerRole {
     pub(crate) work_dir: Option<String>,
     /// Where PostgreSQL's programs are looked for first.
     pub(crate) pg_tools: Option<String>,
+    /// The network that reaches `mvcc` members, if they have another key than the worker.
+    pub(crate) member_net: Option<Arc<dyn Net>>,
 }
 
 /// A member of the embedded store to serve.
@@ -275,7 +277,7 @@ pub(crate) async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningW
     let key = read_key(env, &role.key_file).await?;
     let work_dir = role.work_dir.unwrap_or_else(|| temporary(&key, &role.id));
     let tls = role.security.tls(env, &key, &[]).await?;
-    let members = role.security.member_net(&tls);
+    let members = (role.member_net).unwrap_or_else(|| role.security.member_net(&tls));
     let sources = Arc::new(Sources::new(
         env,
         members,

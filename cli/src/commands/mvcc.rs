@@ -1,6 +1,7 @@
 //! `holdfast mvcc`: serve a member of the embedded store, and use one by hand.
 
 use bytes::Bytes;
+use holdfast_env::Net;
 use holdfast_mvcc::{Mutation, MvccClient};
 use holdfast_node::{LogFormat, Tls, init_logging};
 use holdfast_source::Change;
@@ -140,9 +141,18 @@ pub(super) async fn run(context: &Context, command: MvccCommand) -> Result<Exit,
 }
 
 async fn client(context: &Context, member: &MemberArg) -> Result<MvccClient, Fault> {
+    let net = match &member.key_file {
+        Some(path) => roles::keyed_net(&context.env, path).await?,
+        None => member_net(context).await?,
+    };
+    MvccClient::new(net, &member.member)
+}
+
+/// Returns the network on which this command reaches members.
+pub(super) async fn member_net(context: &Context) -> Result<Arc<dyn Net>, Fault> {
     let env = &context.env;
-    if let Some(path) = &member.key_file {
-        return MvccClient::new(roles::keyed_net(env, path).await?, &member.member);
+    if let Some(path) = &context.credentials.key_file {
+        return roles::keyed_net(env, path).await;
     }
     // Release 0.1.0 ignored the variable here, so a member without this key must still work.
     let key = match std::env::var("HOLDFAST_KEY_FILE") {
@@ -150,7 +160,7 @@ async fn client(context: &Context, member: &MemberArg) -> Result<MvccClient, Fau
         Err(_) => None,
     };
     let net = key.map(|key| Tls::of_key(env, &key).lenient_net());
-    MvccClient::new(net.unwrap_or_else(|| Arc::clone(&env.net)), &member.member)
+    Ok(net.unwrap_or_else(|| Arc::clone(&env.net)))
 }
 
 async fn serve(context: &Context, role: MemberRole) -> Result<Exit, Fault> {

@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{follow_to_end, report};
 use crate::keys;
-use crate::local::{LocalCluster, StateDirectory};
+use crate::local::{LocalCluster, LocalOptions, StateDirectory};
 use crate::one_shot::{OneShot, read_server};
 use crate::server_address::{ServerAddress, is_server_address};
 use crate::server_identity::LOCAL_SOURCE;
@@ -258,10 +258,13 @@ async fn run_local(context: &Context, request: RestoreInvocation) -> Result<Exit
     let password = arguments.one_shot.password.as_ref();
     let members = read_members(context, &arguments.member, None, password)?;
     let kind = kind_of(None, &members)?.to_string();
-    let slots = arguments.one_shot.streams;
-    let tools = arguments.one_shot.pg_tools.clone();
+    let options = LocalOptions {
+        slots: arguments.one_shot.streams,
+        pg_tools: arguments.one_shot.pg_tools.clone(),
+        member_net: Some(super::mvcc::member_net(context).await?),
+    };
     let directory = StateDirectory::temporary()?;
-    let mut cluster = LocalCluster::start_in(&context.env, directory, slots, tools).await?;
+    let mut cluster = LocalCluster::start_in(&context.env, directory, options).await?;
     let result = async {
         let members = members.iter().map(MemberAddress::wire).collect();
         cluster.register(LOCAL_SOURCE, kind, members).await?;

@@ -151,6 +151,7 @@ async fn start(
             stores,
             work_dir: work_dir(&arguments),
             pg_tools: arguments.pg_tools.clone(),
+            member_net: None,
         };
         running.worker = Some(roles::start_worker(env, role).await?);
     }

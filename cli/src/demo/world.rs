@@ -259,6 +259,7 @@ impl World {
             stores: holdfast_collection::StoreOptions::default(),
             work_dir: None,
             pg_tools: None,
+            member_net: None,
         };
         let arguments = words(&[
             "start",
