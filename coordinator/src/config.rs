@@ -9,6 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::access::AuditSink;
 use crate::api::ControlLimits;
 
 /// How a node without a log comes to belong to a cluster. A node with a log belongs to one already.
@@ -85,6 +86,11 @@ pub struct CoordinatorConfig {
     /// Whether coordinators and workers may connect without TLS. Share it with the environment's
     /// network: the coordinator refuses plaintext as soon as every process has TLS.
     pub plaintext: PlaintextPolicy,
+    /// Requires authentication and TLS from the start, whatever the ledger says, and turns the
+    /// setting `require_authentication` on.
+    pub secure: bool,
+    /// Where the audit log is written besides the ledger.
+    pub audit_sink: Option<AuditSink>,
     /// Bounds on requests.
     pub limits: ControlLimits,
     /// How much longer than a lease lasts a worker must have been silent before it expires: covers the message's way and what
@@ -116,6 +122,8 @@ impl CoordinatorConfig {
             bootstrap: Bootstrap::default(),
             cluster_key,
             plaintext: PlaintextPolicy::refused(),
+            secure: false,
+            audit_sink: None,
             limits: ControlLimits::default(),
             lease_margin: Duration::from_secs(1),
             io_timeout: Duration::from_secs(45),

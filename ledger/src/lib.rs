@@ -18,7 +18,9 @@
 
 #![warn(missing_debug_implementations)]
 
+mod access;
 mod apply;
+mod audit;
 mod catalogue;
 mod chain_digest;
 mod chain_use;
@@ -46,6 +48,8 @@ mod tasks;
 mod version_1;
 mod worker;
 
+pub use access::{AccessChange, AllowedStore, Principal, TokenRecord};
+pub use audit::{AuditEntry, AuditResult};
 pub use catalogue::{Catalogue, LayerRecord};
 pub use chain_use::ChainUse;
 pub use codec::{decode_command, decode_outcome, encode_command, encode_outcome};

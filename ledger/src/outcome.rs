@@ -33,6 +33,16 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Whether a command that a caller asked for was carried out, or a part of it.
+    #[must_use]
+    pub fn took_effect(&self) -> bool {
+        match self {
+            Self::Done | Self::State(_) | Self::Job { existed: false, .. } => true,
+            Self::Batch(parts) => parts.iter().any(Self::took_effect),
+            _ => false,
+        }
+    }
+
     /// A copy in which `map` has replaced every fault.
     pub(crate) fn map_faults(&self, map: fn(&Fault) -> Fault) -> Self {
         let lease = |lease: &Result<Epoch, Fault>| lease.as_ref().copied().map_err(map);

@@ -31,6 +31,8 @@ pub enum Setting {
     CompactAfter,
     /// How long a job waits for a party that is away, slow or full before it fails.
     OutageLimit,
+    /// Whether callers without credentials are refused: 0 or 1.
+    RequireAuthentication,
 }
 
 const KIB: u64 = 1 << 10;
@@ -40,7 +42,7 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 
 impl Setting {
     /// Every setting.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::LeaseTtl,
         Self::MaxTaskAttempts,
         Self::TaskBackoff,
@@ -51,6 +53,7 @@ impl Setting {
         Self::MaxJobs,
         Self::CompactAfter,
         Self::OutageLimit,
+        Self::RequireAuthentication,
     ];
 
     /// Its name, ending in its unit.
@@ -67,6 +70,7 @@ impl Setting {
             Self::MaxJobs => "max_jobs",
             Self::CompactAfter => "compact_at_layers",
             Self::OutageLimit => "outage_limit_ms",
+            Self::RequireAuthentication => "require_authentication",
         }
     }
 
@@ -82,7 +86,7 @@ impl Setting {
             Self::PartListThreshold => 8_192,
             Self::JobRetention => 14 * DAY_MS,
             Self::MaxJobs => 1_000,
-            Self::CompactAfter => 0,
+            Self::CompactAfter | Self::RequireAuthentication => 0,
             Self::OutageLimit => DAY_MS,
         }
     }
@@ -101,6 +105,7 @@ impl Setting {
             Self::MaxJobs => 1..=10_000,
             Self::CompactAfter => 0..=1_000,
             Self::OutageLimit => 0..=3_650 * DAY_MS,
+            Self::RequireAuthentication => 0..=1,
         }
     }
 

@@ -1,6 +1,6 @@
 //! From a password to what a server keeps of it.
 
-use aws_lc_rs::{digest, hmac, pbkdf2};
+use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
 use holdfast_env::Entropy;
 use holdfast_types::{ErrorCode, Fault, ScramVerifier};
 use std::borrow::Cow;
@@ -45,6 +45,16 @@ pub fn verifier_of(password: &str, entropy: &dyn Entropy) -> Result<ScramVerifie
     Ok(hashed(password, &salt))
 }
 
+/// Whether a password fits a verifier. The time does not depend on how close the password is.
+#[must_use]
+pub fn password_matches(password: &str, verifier: &ScramVerifier) -> bool {
+    let iterations = NonZeroU32::new(verifier.iterations).unwrap_or(ITERATIONS);
+    password.len() <= MAX_PASSWORD && {
+        let given = hashed_with(password, &verifier.salt, iterations).stored_key;
+        constant_time::verify_slices_are_equal(&given, &verifier.stored_key).is_ok()
+    }
+}
+
 /// Whether a text is what PostgreSQL takes for a hash made with md5.
 fn is_md5(text: &str) -> bool {
     let digits = text.strip_prefix("md5").unwrap_or_default();
@@ -53,13 +63,17 @@ fn is_md5(text: &str) -> bool {
 
 /// The verifier of a password with this salt (RFC 5802, section 3).
 fn hashed(password: &str, salt: &[u8]) -> ScramVerifier {
+    hashed_with(password, salt, ITERATIONS)
+}
+
+fn hashed_with(password: &str, salt: &[u8], iterations: NonZeroU32) -> ScramVerifier {
     // As clients do: what SASLprep forbids is hashed as it is.
     let prepared = stringprep::saslprep(password).unwrap_or(Cow::Borrowed(password));
     let prepared = Zeroizing::new(prepared.into_owned());
     let mut salted = Zeroizing::new([0; 32]);
     pbkdf2::derive(
         pbkdf2::PBKDF2_HMAC_SHA256,
-        ITERATIONS,
+        iterations,
         salt,
         prepared.as_bytes(),
         salted.as_mut(),
@@ -67,7 +81,7 @@ fn hashed(password: &str, salt: &[u8]) -> ScramVerifier {
     let key = hmac::Key::new(hmac::HMAC_SHA256, salted.as_ref());
     let client_key = hmac::sign(&key, b"Client Key");
     ScramVerifier {
-        iterations: ITERATIONS.get(),
+        iterations: iterations.get(),
         salt: salt.to_vec(),
         stored_key: bytes(digest::digest(&digest::SHA256, client_key.as_ref()).as_ref()),
         server_key: bytes(hmac::sign(&key, b"Server Key").as_ref()),

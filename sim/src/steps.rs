@@ -154,6 +154,7 @@ mod tests {
     fn each_command_is_judged_once() {
         let steps = StepChecker::new(SimStore::new(1, None));
         let command = Command {
+            call: None,
             at: Timestamp::from_micros(1),
             action: Action::InitCluster {
                 cluster: ClusterId([1; 16]),

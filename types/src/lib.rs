@@ -56,7 +56,7 @@ pub use error::{ErrorCode, Fault};
 pub use findings::Findings;
 pub use ids::{
     ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId, RelationId,
-    RequestKey, ScheduleId, SourceName, TaskId, WorkerId,
+    RequestKey, ScheduleId, SourceName, TaskId, TokenName, WorkerId,
 };
 pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};

@@ -1,8 +1,8 @@
 //! [`ControlApi`] in process.
 
 use async_trait::async_trait;
-use holdfast_client::{ControlApi, Credential, JobStream, Verifiers};
-use holdfast_ledger::{Action, Job, Outcome};
+use holdfast_client::{ControlApi, JobStream};
+use holdfast_ledger::{AccessChange, Action, Job, Outcome, Setting};
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
 use holdfast_types::{
@@ -21,6 +21,7 @@ use super::{
     ViewContext, check, cluster, collections, connections, holds, keys, protection, residency,
     users, watch,
 };
+use crate::access::{audit, call, manage, status, switch};
 use crate::core::Core;
 use crate::replica::unexpected;
 use crate::{retention, schedule, submit};
@@ -48,15 +49,19 @@ impl fmt::Debug for Coordinator {
 }
 
 impl Coordinator {
-    /// The API of a node; `passes_on` says whether questions that the leader answers better are passed on to it.
-    pub(crate) fn new(core: Arc<Core>, passes_on: bool) -> Self {
-        Self {
-            core,
-            leader: passes_on.then(Arc::default),
-        }
+    /// The API of a node.
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        let leader = Some(Arc::default());
+        Self { core, leader }
     }
 
-    pub(super) fn core(&self) -> &Core {
+    /// The variant that passes no question on to the leader.
+    pub(crate) fn local(&self) -> Self {
+        let core = Arc::clone(&self.core);
+        Self { core, leader: None }
+    }
+
+    pub(crate) fn core(&self) -> &Arc<Core> {
         &self.core
     }
 
@@ -103,7 +108,7 @@ impl Coordinator {
     }
 
     /// Waits until this node's state is current, for a while. What it says is right either way, only perhaps not the newest.
-    async fn freshen(&self) -> Result<(), Fault> {
+    pub(crate) async fn freshen(&self) -> Result<(), Fault> {
         match tokio::time::timeout(FRESH_WAIT, self.core.replica.linearizable()).await {
             Ok(result) => result,
             Err(_) => Err(Fault::new(
@@ -175,15 +180,6 @@ fn read_verb(text: &str) -> Result<ControlVerb, Fault> {
 }
 
 #[async_trait]
-impl Verifiers for Coordinator {
-    async fn credential(&self, user: &str) -> Result<Option<Credential>, Fault> {
-        // Of a state that may be old, a user who was dropped could come in, or one whose password was changed by the former one.
-        self.freshen().await?;
-        users::credential(&self.core, user)
-    }
-}
-
-#[async_trait]
 impl ControlApi for Coordinator {
     async fn submit_backup(
         &self,
@@ -251,12 +247,13 @@ impl ControlApi for Coordinator {
         {
             return Err(fault);
         }
+        let is_visible = call::visible_jobs();
         Ok(self.with_seen(|core, seen| {
             core.replica.read(|ledger| {
                 let mut listed: Vec<&Job> = ledger
                     .jobs()
                     .filter(|job| filter.shows(job.state(), job.finished_at(), seen.now))
-                    .filter(|job| filter.is_asked_for(job))
+                    .filter(|job| filter.is_asked_for(job) && is_visible(job))
                     .collect();
                 listed.sort_by_key(|job| (job.state().is_terminal(), Reverse(job.id())));
                 v1::ListJobsResponse {
@@ -549,6 +546,10 @@ impl ControlApi for Coordinator {
             .map(|member| (NodeId(member.node), member.address))
             .collect();
         let cluster = cluster::init_cluster(&self.core, &members).await?;
+        if request.secure {
+            let context = "the cluster is initialised, but does not require authentication yet";
+            (switch::set(&self.core, 1).await).map_err(|fault| fault.context(context))?;
+        }
         Ok(v1::InitClusterResponse {
             cluster_id: cluster.to_string(),
         })
@@ -590,10 +591,86 @@ impl ControlApi for Coordinator {
     }
 
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault> {
+        if name == Setting::RequireAuthentication.name() {
+            return switch::set(&self.core, value).await;
+        }
         let name = name.to_owned();
         self.core
             .replica
             .make(Action::SetSetting { name, value })
             .await
+    }
+
+    async fn grant_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        manage::change_role(&self.core, request, AccessChange::Grant).await
+    }
+
+    async fn revoke_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        manage::change_role(&self.core, request, AccessChange::Revoke).await
+    }
+
+    async fn list_grants(
+        &self,
+        request: v1::ListGrantsRequest,
+    ) -> Result<v1::ListGrantsResponse, Fault> {
+        self.freshen().await?;
+        Ok(manage::list_grants(&self.core, &request.user))
+    }
+
+    async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::NewToken, Fault> {
+        manage::create_token(&self.core, request).await
+    }
+
+    async fn list_tokens(&self) -> Result<v1::ListTokensResponse, Fault> {
+        audit::flush_for_reading(&self.core).await;
+        self.freshen().await?;
+        Ok(manage::list_tokens(&self.core))
+    }
+
+    async fn revoke_token(&self, name: &str) -> Result<(), Fault> {
+        manage::revoke_token(&self.core, name).await
+    }
+
+    async fn login(&self, request: v1::LoginRequest) -> Result<v1::NewToken, Fault> {
+        manage::login(&self.core, request).await
+    }
+
+    async fn who_am_i(&self) -> Result<v1::Caller, Fault> {
+        Ok(manage::who_am_i(&self.core))
+    }
+
+    async fn allow_store(
+        &self,
+        request: v1::AllowedStore,
+    ) -> Result<v1::AllowStoreResponse, Fault> {
+        manage::change_store(&self.core, request, AccessChange::Allow).await
+    }
+
+    async fn disallow_store(
+        &self,
+        request: v1::AllowedStore,
+    ) -> Result<v1::AllowStoreResponse, Fault> {
+        manage::change_store(&self.core, request, AccessChange::Disallow).await
+    }
+
+    async fn list_allowed_stores(&self) -> Result<v1::ListAllowedStoresResponse, Fault> {
+        self.freshen().await?;
+        Ok(manage::list_stores(&self.core))
+    }
+
+    async fn list_audit(
+        &self,
+        request: v1::ListAuditRequest,
+    ) -> Result<v1::ListAuditResponse, Fault> {
+        audit::flush_for_reading(&self.core).await;
+        self.freshen().await?;
+        audit::list(&self.core, &request)
+    }
+
+    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
+        Ok(match self.passes_on() {
+            true => status::of_cluster(&self.core).await,
+            false => status::own(&self.core),
+        })
     }
 }

@@ -22,7 +22,7 @@ mod protection;
 mod residency;
 mod restores;
 mod slot_holders;
-mod users;
+pub(crate) mod users;
 mod view_context;
 mod watch;
 
@@ -33,6 +33,7 @@ pub use coordinator::Coordinator;
 pub(crate) use job_view::{path_of, standstill};
 pub(crate) use job_waits::starved_text;
 pub use passing::PASSED_ON;
+pub(crate) use passing::ask_peer;
 pub(crate) use peers::{Peers, all_read, watch_peers};
 pub(crate) use slot_holders::is_foreign;
 pub(crate) use view_context::ViewContext;

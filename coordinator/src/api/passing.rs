@@ -13,6 +13,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
+use crate::access::call::name_caller;
 use crate::core::Core;
 
 /// The header by which a coordinator marks a request that it passes on to the leader: whoever receives it answers by itself.
@@ -44,10 +45,8 @@ impl LeaderChannel {
             return None;
         }
         let client = self.client(&core.env, &address)?;
-        let mut request = Request::new(question);
-        request
-            .metadata_mut()
-            .insert(PASSED_ON, MetadataValue::from_static("1"));
+        let mut request = passed_on(question);
+        name_caller(&mut request);
         match tokio::time::timeout(limit, call(client, request)).await {
             Ok(Ok(answer)) => Some(Ok(answer.into_inner())),
             Ok(Err(status)) => {
@@ -78,4 +77,26 @@ impl LeaderChannel {
         };
         Some(ControlClient::new(channel).max_decoding_message_size(MAX_MESSAGE_SIZE))
     }
+}
+
+/// Asks any other coordinator for its own part of an answer. `None` if it gives none.
+pub(crate) async fn ask_peer<Q, A, F>(
+    core: &Core,
+    address: &str,
+    question: Q,
+    call: impl FnOnce(ControlClient<Channel>, Request<Q>) -> F,
+) -> Option<A>
+where
+    F: Future<Output = Result<Response<A>, Status>>,
+{
+    let client = LeaderChannel::default().client(&core.env, address)?;
+    let answer = tokio::time::timeout(2 * ANSWER_TIMEOUT, call(client, passed_on(question))).await;
+    Some(answer.ok()?.ok()?.into_inner())
+}
+
+fn passed_on<Q>(question: Q) -> Request<Q> {
+    let mut request = Request::new(question);
+    let mark = MetadataValue::from_static("1");
+    request.metadata_mut().insert(PASSED_ON, mark);
+    request
 }

@@ -5,6 +5,7 @@ use holdfast_types::Fault;
 
 use super::coordinator::Coordinator;
 use super::passing::CHECK_TIMEOUT;
+use crate::access::call;
 use crate::submit;
 
 impl Coordinator {
@@ -28,7 +29,8 @@ impl Coordinator {
                 )
                 .await;
             if let Some(answer) = asked {
-                return answer;
+                // The leader's command carries the audit entry.
+                return answer.inspect(|_| call::note_recorded());
             }
         }
         submit::submit_restore(self.core(), request).await

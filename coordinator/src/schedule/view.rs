@@ -77,6 +77,7 @@ impl<'a> Viewer<'a> {
         v1::Schedule {
             id: record.id.0,
             label: record.label.clone(),
+            owner: record.owner.to_string(),
             status: if record.is_active() {
                 "ACTIVE"
             } else {

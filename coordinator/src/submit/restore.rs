@@ -25,6 +25,7 @@ use super::{
     backup::identify, catch_up, earlier_job, execution_locality, job_options, own_key, part_size,
     propose, target::read_target,
 };
+use crate::access::call;
 use crate::core::Core;
 use crate::encryption::read_ring;
 use crate::location::Collection;
@@ -241,6 +242,7 @@ fn resolve_in(
         .into_source
         .clone()
         .unwrap_or_else(|| newest.source.clone());
+    call::check_restore_into(&into)?;
     let (_, source) = core.replica.read(|ledger| identify(ledger, &into))?;
     let spec = spec_of(parsed, plan, newest, source, part_size(core))?;
     Ok(RestoreSpec {

@@ -1,7 +1,7 @@
 //! Users: made on any node, and checked against what holds now.
 
 use crate::scene::{Trio, play};
-use holdfast_client::{ControlApi, Credential, Verifiers};
+use holdfast_client::{ControlApi, Credential, Logins};
 use holdfast_node::verifier_of;
 use holdfast_proto::v1;
 use holdfast_types::ErrorCode;

@@ -58,6 +58,7 @@ impl Apply<'_> {
             created_at: self.at,
             keys_version: 0,
             former_keys: Vec::new(),
+            owner: self.caller.clone(),
         };
         if let Some((id, cron)) = &new.incremental {
             check_cron(cron)?;

@@ -58,7 +58,10 @@ impl Apply<'_> {
         if let Some(key) = request {
             self.ledger.requests.insert(key.clone(), id);
         }
+        let schedule = request.and_then(|key| self.ledger.schedule(key.schedule()?));
+        let owner = schedule.map_or(&self.caller, |it| &it.owner).clone();
         let job = Job {
+            owner,
             id,
             spec: Arc::new(spec.clone()),
             request: request.cloned(),

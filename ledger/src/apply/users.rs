@@ -41,6 +41,9 @@ impl Apply<'_> {
             (Some(before), true) => before.created_at,
             (None, false) => user.created_at,
         };
+        if before.is_some_and(|before| before.changed_at != user.changed_at) {
+            self.end_logins(name);
+        }
         let record = UserRecord {
             created_at,
             ..user.clone()
@@ -50,14 +53,17 @@ impl Apply<'_> {
     }
 
     pub(super) fn drop_user(&mut self, name: &UserName) -> Result<Outcome, Fault> {
-        match self.ledger.users.remove(name) {
-            Some(_) => Ok(Outcome::Done),
-            None => Err(unknown(name)),
-        }
+        self.ledger
+            .users
+            .remove(name)
+            .ok_or_else(|| unknown(name))?;
+        self.ledger.access.grants.remove(name);
+        self.end_logins(name);
+        Ok(Outcome::Done)
     }
 }
 
-fn unknown(name: &UserName) -> Fault {
+pub(super) fn unknown(name: &UserName) -> Fault {
     Fault::new(ErrorCode::NotFound, format!("there is no user {name}"))
         .hint("list the users with `holdfast user list`")
 }

@@ -1,10 +1,12 @@
 //! Reading a snapshot.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::Arc;
 
 use holdfast_types::{
-    ConnectionRecord, ErrorCode, Fault, Findings, JobId, RequestKey, SourceRecord, UserRecord,
+    ConnectionRecord, ErrorCode, Fault, Findings, JobId, RequestKey, RoleGrant, SourceRecord,
+    UserName, UserRecord,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,6 +15,8 @@ use super::{
     ChunkOwner, ChunkRun, HeadSection, MAGIC, MAX_SECTION_BYTES, SNAPSHOT_VERSION, Tag,
     section_digest,
 };
+use crate::access::{AllowedStore, TokenRecord};
+use crate::audit::AuditEntry;
 use crate::catalogue::LayerRecord;
 use crate::codec;
 use crate::hold::{FormerHold, HoldRecord};
@@ -253,6 +257,24 @@ fn take(ledger: &mut Ledger, tag: Tag, payload: &Payload) -> Result<(), Fault> {
             let records: Vec<FormerHold> = payload.decode()?;
             let records = records.into_iter().map(|record| (record.key(), record));
             ledger.former_holds.extend(records);
+        }
+        Tag::Grants => {
+            let records: Vec<(UserName, BTreeSet<RoleGrant>)> = payload.decode()?;
+            ledger.access.grants.extend(records);
+        }
+        Tag::Tokens => {
+            let records: Vec<Arc<TokenRecord>> = payload.decode()?;
+            let records = records.into_iter().map(|record| (record.digest, record));
+            ledger.access.tokens.extend(records);
+        }
+        Tag::AllowedStores => {
+            let records: Vec<AllowedStore> = payload.decode()?;
+            ledger.access.stores.extend(records);
+        }
+        Tag::Audit => {
+            for record in payload.decode::<Vec<AuditEntry>>()? {
+                ledger.audit.insert(record);
+            }
         }
         Tag::Job => {
             let mut job: Job = payload.decode()?;

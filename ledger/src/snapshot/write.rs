@@ -60,6 +60,10 @@ impl Ledger {
         sections.records(Tag::Users, self.users.values())?;
         sections.records(Tag::Keeps, self.keeps.values())?;
         sections.records(Tag::FormerHolds, self.former_holds.values())?;
+        sections.records(Tag::Grants, self.access.grants.iter())?;
+        sections.records(Tag::Tokens, self.tokens())?;
+        sections.records(Tag::AllowedStores, self.allowed_stores())?;
+        sections.records(Tag::Audit, self.audit.iter())?;
         for job in self.jobs.values() {
             sections.job(job)?;
         }

@@ -417,6 +417,7 @@ pub(crate) fn snapshot(ledger: &Ledger) -> Vec<u8> {
 pub(crate) fn raised(ledger: &Ledger) -> Ledger {
     let mut ledger = ledger.clone();
     let raise = Command {
+        call: None,
         at: Timestamp::default(),
         action: Action::RaiseLevel { level: 1 },
     };

@@ -96,6 +96,7 @@ impl World {
             index: self.ledger.applied().index + 1,
         };
         let command = Command {
+            call: None,
             at: self.now,
             action,
         };

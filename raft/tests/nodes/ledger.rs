@@ -22,6 +22,7 @@ async fn start(disk: &MemoryDisk) -> RaftNode {
 
 fn command(action: Action) -> Command {
     Command {
+        call: None,
         at: Timestamp::from_micros(1),
         action,
     }

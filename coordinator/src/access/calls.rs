@@ -1,0 +1,525 @@
+//! The rule of every call. `ControlApi` has no default methods, so a new call does not compile
+//! until it has one here. `docs/SECURITY.md` shows the rules as a table.
+
+use async_trait::async_trait;
+use futures::StreamExt;
+use holdfast_client::{ControlApi, JobStream};
+use holdfast_ledger::Principal;
+use holdfast_proto::v1;
+use holdfast_proto::v1::submit_backup_request::Layer;
+use holdfast_types::{ErrorCode, Fault, JobId, JobState, Role};
+
+use super::rights::{Rights, Subject};
+use super::rule::Need::{
+    self, AnyRole, ChangeSchedule, ClusterAdmin, ControlJob, DropHold, Nothing, OwnPassword,
+    OwnToken, RunSchedule, SeeJob, Source, Stores,
+};
+use super::rule::{Rule, sees_job};
+use super::{Guard, audit, lock, prefix};
+
+const OPERATOR: &[Role] = &[Role::Operator];
+const RESTORER: &[Role] = &[Role::Restorer];
+const EITHER: &[Role] = &[Role::Operator, Role::Restorer];
+const ADMIN: &[Role] = &[Role::Admin];
+
+type Answer<T> = Result<T, Fault>;
+
+#[async_trait]
+impl ControlApi for Guard {
+    async fn submit_backup(&self, it: v1::SubmitBackupRequest) -> Answer<v1::SubmitJobResponse> {
+        let (need, layer) = match &it.layer {
+            Some(Layer::Compact(_)) => (Stores(OPERATOR), "compaction"),
+            Some(Layer::Full(_)) => (Source(OPERATOR, it.source.clone()), "full"),
+            _ => (Source(OPERATOR, it.source.clone()), "incremental"),
+        };
+        let rule = Rule::change("SubmitBackup", need).stores(&it.into, &it.more_into);
+        let rule = rule.keys(&it.encryption).with("layer", layer);
+        let rule = rule.target(&it.target);
+        self.submit(rule, self.inner.submit_backup(it)).await
+    }
+
+    async fn submit_restore(&self, it: v1::SubmitRestoreRequest) -> Answer<v1::SubmitJobResponse> {
+        let rule = restoring(Rule::change("SubmitRestore", Stores(RESTORER)), &it);
+        self.submit(rule, self.inner.submit_restore(it)).await
+    }
+
+    async fn check_restore(
+        &self,
+        it: v1::SubmitRestoreRequest,
+    ) -> Answer<v1::CheckRestoreResponse> {
+        let rule = restoring(Rule::read("CheckRestore", Stores(RESTORER)), &it);
+        self.run(rule, self.inner.check_restore(it)).await
+    }
+
+    async fn submit_verify(&self, it: v1::SubmitVerifyRequest) -> Answer<v1::SubmitJobResponse> {
+        let rule = Rule::change("SubmitVerify", Stores(EITHER)).stores(&it.from, &it.more_from);
+        let rule = rule.keys(&it.encryption).with("chain", &it.subdir);
+        self.submit(rule, self.inner.submit_verify(it)).await
+    }
+
+    async fn expire_backups(
+        &self,
+        it: v1::ExpireBackupsRequest,
+    ) -> Answer<v1::ExpireBackupsResponse> {
+        let rule = unless_dry(it.dry_run, "ExpireBackups", Stores(ADMIN))
+            .stores(&it.collection, &it.more_collections)
+            .keys(&it.encryption)
+            .with("older_than", &it.older_than)
+            .with("keep_fulls", it.keep_fulls);
+        let (answer, rights) = self.run_for(rule, self.inner.expire_backups(it)).await?;
+        self.check_repeated(&rights, answer.job, answer.existed)
+            .await?;
+        Ok(answer)
+    }
+
+    async fn get_job(&self, job: u64) -> Answer<v1::Job> {
+        let rule = Rule::read("GetJob", SeeJob(job)).with("job", job);
+        self.run(rule, self.inner.get_job(job)).await
+    }
+
+    async fn list_jobs(&self, it: v1::ListJobsRequest) -> Answer<v1::ListJobsResponse> {
+        // The list applies `call::visible_jobs` itself.
+        let rule = Rule::read("ListJobs", AnyRole);
+        self.run(rule, self.inner.list_jobs(it)).await
+    }
+
+    async fn watch_job(&self, job: u64) -> Answer<JobStream> {
+        let rule = move || Rule::read("WatchJob", SeeJob(job)).with("job", job);
+        let views = self.run(rule(), self.inner.watch_job(job)).await?;
+        // Each view is checked again. The stream ends with the first refusal.
+        let checked =
+            futures::stream::unfold(Some((self.clone(), views)), move |state| async move {
+                let (guard, mut views) = state?;
+                let view = views.next().await?;
+                let session = lock(&guard.session).clone();
+                Some(match guard.admit(&session, &rule()).await {
+                    Ok(_) => (view, Some((guard, views))),
+                    Err(fault) => (Err(fault), None),
+                })
+            });
+        Ok(checked.boxed())
+    }
+
+    async fn control_job(&self, it: v1::ControlJobRequest) -> Answer<v1::ControlJobResponse> {
+        let rule = Rule::change("ControlJob", ControlJob(it.job));
+        let rule = rule.with("job", it.job).with("verb", &it.verb);
+        self.run(rule, self.inner.control_job(it)).await
+    }
+
+    // A member's address decides which server the workers connect to, with their own files and
+    // identity. So even an admin of the source may not change it.
+    async fn register_source(&self, it: v1::RegisterSourceRequest) -> Answer<v1::Source> {
+        let rule = of_source("RegisterSource", &it);
+        self.run(rule, self.inner.register_source(it)).await
+    }
+
+    async fn update_source(&self, it: v1::RegisterSourceRequest) -> Answer<v1::Source> {
+        let rule = of_source("UpdateSource", &it);
+        self.run(rule, self.inner.update_source(it)).await
+    }
+
+    async fn drop_source(&self, name: &str) -> Answer<()> {
+        let rule = Rule::change("DropSource", ClusterAdmin).about(name);
+        self.run(rule, self.inner.drop_source(name)).await
+    }
+
+    async fn list_sources(&self) -> Answer<v1::ListSourcesResponse> {
+        let rule = Rule::read("ListSources", AnyRole);
+        let (mut list, rights) = self.run_for(rule, self.inner.list_sources()).await?;
+        list.sources.retain(|source| rights.sees(&source.name));
+        Ok(list)
+    }
+
+    async fn check_source(&self, it: v1::CheckSourceRequest) -> Answer<v1::CheckSourceResponse> {
+        let rule = Rule::read("CheckSource", Source(EITHER, it.name.clone()));
+        self.run(rule, self.inner.check_source(it)).await
+    }
+
+    async fn put_connection(&self, it: v1::PutConnectionRequest) -> Answer<v1::Connection> {
+        let rule = Rule::change("PutConnection", ClusterAdmin).stores(&it.uri, &[]);
+        let rule = rule.with("name", &it.name).with("alter", it.alter);
+        self.run(rule, self.inner.put_connection(it)).await
+    }
+
+    async fn drop_connection(&self, name: &str) -> Answer<()> {
+        let rule = Rule::change("DropConnection", ClusterAdmin).with("name", name);
+        self.run(rule, self.inner.drop_connection(name)).await
+    }
+
+    async fn list_connections(&self, name: &str) -> Answer<v1::ListConnectionsResponse> {
+        let rule = Rule::read("ListConnections", AnyRole);
+        let (mut list, rights) = self
+            .run_for(rule, self.inner.list_connections(name))
+            .await?;
+        if !rights.is_admin() {
+            let stores = self.core().replica.read(|ledger| {
+                let stores = ledger.allowed_stores().cloned();
+                Vec::from_iter(stores.filter(|it| rights.sees_scope(it.source.as_ref())))
+            });
+            let is_allowed = |name: &str| stores.iter().any(|it| prefix::uses_connection(it, name));
+            list.connections.retain(|it| is_allowed(&it.name));
+        }
+        Ok(list)
+    }
+
+    async fn check_connection(
+        &self,
+        it: v1::CheckConnectionRequest,
+    ) -> Answer<v1::CheckConnectionResponse> {
+        let rule = Rule::read("CheckConnection", ClusterAdmin).stores(&it.uri, &[]);
+        self.run(rule, self.inner.check_connection(it)).await
+    }
+
+    async fn check_residency(
+        &self,
+        it: v1::CheckResidencyRequest,
+    ) -> Answer<v1::CheckResidencyResponse> {
+        let rule = Rule::read("CheckResidency", Stores(EITHER)).stores(None, &it.collections);
+        let rule = rule.keys(&it.encryption);
+        self.run(rule, self.inner.check_residency(it)).await
+    }
+
+    async fn list_backups(&self, it: v1::ListBackupsRequest) -> Answer<v1::ListBackupsResponse> {
+        let rule = Rule::read("ListBackups", Stores(EITHER)).stores(&it.collection, &[]);
+        self.run(rule, self.inner.list_backups(it)).await
+    }
+
+    async fn show_backup(&self, it: v1::ShowBackupRequest) -> Answer<v1::ShowBackupResponse> {
+        let rule = showing(Rule::read("ShowBackup", Stores(EITHER)), &it);
+        self.run(rule, self.inner.show_backup(it)).await
+    }
+
+    async fn show_definitions(
+        &self,
+        it: v1::ShowBackupRequest,
+    ) -> Answer<v1::ShowDefinitionsResponse> {
+        let rule = showing(Rule::read("ShowDefinitions", Stores(RESTORER)), &it);
+        self.run(rule, self.inner.show_definitions(it)).await
+    }
+
+    async fn show_keys(&self, it: v1::ShowKeysRequest) -> Answer<v1::ChainKeys> {
+        let rule = Rule::read("ShowKeys", Stores(EITHER)).stores(&it.collection, &[]);
+        self.run(rule, self.inner.show_keys(it)).await
+    }
+
+    async fn change_keys(&self, it: v1::ChangeKeysRequest) -> Answer<v1::ChangeKeysResponse> {
+        let rule = Rule::change("ChangeKeys", Stores(ADMIN)).stores(&it.collection, &[]);
+        let rule = rule.keys(&it.old).keys(&it.add).with("chain", &it.subdir);
+        let rule = rule.with("dropped", it.drop.len());
+        self.outside_ledger(rule, self.inner.change_keys(it)).await
+    }
+
+    async fn drop_hold(&self, it: v1::DropHoldRequest) -> Answer<v1::DropHoldResponse> {
+        let rule = Rule::change("DropHold", DropHold(it.hold));
+        let rule = rule.with("hold", it.hold).with("force", it.force);
+        self.run(rule, self.inner.drop_hold(it)).await
+    }
+
+    async fn create_schedule(
+        &self,
+        it: v1::CreateScheduleRequest,
+    ) -> Answer<v1::CreateScheduleResponse> {
+        let rule = unless_dry(
+            it.dry_run,
+            "CreateSchedule",
+            Source(OPERATOR, it.source.clone()),
+        )
+        .stores(&it.into, &it.more_into)
+        .keys(&it.encryption)
+        .removing_backups(!it.keep.is_empty() || it.keep_fulls > 0)
+        .with("label", &it.label)
+        .with("keep", &it.keep)
+        .with("keep_fulls", it.keep_fulls)
+        .target(&it.target);
+        self.run(rule, self.inner.create_schedule(it)).await
+    }
+
+    async fn alter_schedule(
+        &self,
+        it: v1::AlterScheduleRequest,
+    ) -> Answer<v1::ListSchedulesResponse> {
+        let rule = Rule::change("AlterSchedule", ChangeSchedule(it.schedule))
+            .stores(&it.into, &it.more_into)
+            .keys(&it.encryption)
+            .removing_backups(it.keep.is_some() || it.keep_fulls.is_some())
+            .with("schedule", it.schedule)
+            .with("keys", it.encryption.is_some())
+            .with("recurring", it.recurring.as_deref().unwrap_or_default())
+            .with("keep", it.keep.as_deref().unwrap_or_default())
+            .with("keep_fulls", it.keep_fulls.unwrap_or_default());
+        self.run(rule, self.inner.alter_schedule(it)).await
+    }
+
+    async fn control_schedule(
+        &self,
+        it: v1::ControlScheduleRequest,
+    ) -> Answer<v1::ControlScheduleResponse> {
+        let need = match it.verb.as_str() {
+            "pause" | "resume" | "run" => RunSchedule(it.schedule),
+            _ => ChangeSchedule(it.schedule),
+        };
+        let rule = Rule::change("ControlSchedule", need);
+        let rule = rule.with("schedule", it.schedule).with("verb", &it.verb);
+        self.run(rule, self.inner.control_schedule(it)).await
+    }
+
+    async fn list_schedules(&self) -> Answer<v1::ListSchedulesResponse> {
+        let rule = Rule::read("ListSchedules", AnyRole);
+        let (mut list, rights) = self.run_for(rule, self.inner.list_schedules()).await?;
+        list.schedules.retain(|it| rights.sees(&it.source));
+        Ok(list)
+    }
+
+    async fn put_user(&self, it: v1::PutUserRequest) -> Answer<v1::User> {
+        let need = match it.alter {
+            true => OwnPassword(it.name.clone()),
+            false => ClusterAdmin,
+        };
+        let rule = Rule::change("PutUser", need);
+        let rule = rule.with("user", &it.name).with("alter", it.alter);
+        let user = self.run(rule, self.inner.put_user(it)).await?;
+        // A session survives the change of password that it made itself.
+        if let Subject::Password(name, since) = &mut lock(&self.session).subject
+            && name.as_str() == user.name
+            && let Ok(changed) = user.changed.parse()
+        {
+            *since = changed;
+        }
+        Ok(user)
+    }
+
+    async fn drop_user(&self, name: &str) -> Answer<()> {
+        let rule = Rule::change("DropUser", ClusterAdmin).with("user", name);
+        self.run(rule, self.inner.drop_user(name)).await
+    }
+
+    async fn list_users(&self) -> Answer<v1::ListUsersResponse> {
+        let rule = Rule::read("ListUsers", AnyRole);
+        let (mut list, rights) = self.run_for(rule, self.inner.list_users()).await?;
+        (list.users).retain(|it| rights.is_admin() || rights.is_user(&it.name));
+        Ok(list)
+    }
+
+    async fn grant_role(&self, it: v1::RoleRequest) -> Answer<v1::RoleResponse> {
+        let rule = of_role("GrantRole", &it);
+        self.run(rule, self.inner.grant_role(it)).await
+    }
+
+    async fn revoke_role(&self, it: v1::RoleRequest) -> Answer<v1::RoleResponse> {
+        let rule = of_role("RevokeRole", &it);
+        self.run(rule, self.inner.revoke_role(it)).await
+    }
+
+    async fn list_grants(&self, it: v1::ListGrantsRequest) -> Answer<v1::ListGrantsResponse> {
+        let rule = Rule::read("ListGrants", Nothing);
+        let (mut list, rights) = self.run_for(rule, self.inner.list_grants(it)).await?;
+        (list.grants).retain(|it| rights.is_admin() || rights.is_user(&it.user));
+        Ok(list)
+    }
+
+    async fn create_token(&self, it: v1::CreateTokenRequest) -> Answer<v1::NewToken> {
+        let roles = it
+            .roles
+            .iter()
+            .map(|it| format!("{}@{}", it.role, it.source));
+        let roles = Vec::from_iter(roles.map(|role| role.trim_end_matches('@').to_owned()));
+        let rule = Rule::change("CreateToken", ClusterAdmin).with("name", &it.name);
+        let rule = rule.with("roles", roles.join(","));
+        self.run(rule, self.inner.create_token(it)).await
+    }
+
+    async fn list_tokens(&self) -> Answer<v1::ListTokensResponse> {
+        let rule = Rule::read("ListTokens", Nothing);
+        let (mut list, rights) = self.run_for(rule, self.inner.list_tokens()).await?;
+        list.tokens.retain(|token| match &rights.principal {
+            _ if rights.is_admin() => true,
+            Principal::Token(name) => name.as_str() == token.name,
+            _ => rights.is_user(&token.user),
+        });
+        Ok(list)
+    }
+
+    async fn revoke_token(&self, name: &str) -> Answer<()> {
+        let rule = Rule::change("RevokeToken", OwnToken(name.to_owned())).with("name", name);
+        self.run(rule, self.inner.revoke_token(name)).await
+    }
+
+    async fn login(&self, it: v1::LoginRequest) -> Answer<v1::NewToken> {
+        let rule = Rule::change("Login", Nothing);
+        self.run(rule, self.inner.login(it)).await
+    }
+
+    async fn who_am_i(&self) -> Answer<v1::Caller> {
+        let rule = Rule::read("WhoAmI", Nothing);
+        self.run(rule, self.inner.who_am_i()).await
+    }
+
+    async fn allow_store(&self, it: v1::AllowedStore) -> Answer<v1::AllowStoreResponse> {
+        let rule = of_store("AllowStore", &it);
+        self.run(rule, self.inner.allow_store(it)).await
+    }
+
+    async fn disallow_store(&self, it: v1::AllowedStore) -> Answer<v1::AllowStoreResponse> {
+        let rule = of_store("DisallowStore", &it);
+        self.run(rule, self.inner.disallow_store(it)).await
+    }
+
+    async fn list_allowed_stores(&self) -> Answer<v1::ListAllowedStoresResponse> {
+        let rule = Rule::read("ListAllowedStores", AnyRole);
+        let (mut list, rights) = self.run_for(rule, self.inner.list_allowed_stores()).await?;
+        list.stores.retain(|store| rights.sees(&store.source));
+        Ok(list)
+    }
+
+    async fn list_audit(&self, it: v1::ListAuditRequest) -> Answer<v1::ListAuditResponse> {
+        let rule = Rule::read("ListAudit", ClusterAdmin);
+        self.run(rule, self.inner.list_audit(it)).await
+    }
+
+    async fn security_status(&self) -> Answer<v1::SecurityStatusResponse> {
+        let rule = Rule::read("SecurityStatus", ClusterAdmin);
+        self.run(rule, self.inner.security_status()).await
+    }
+
+    async fn cluster_status(&self) -> Answer<v1::ClusterStatusResponse> {
+        let rule = Rule::read("ClusterStatus", AnyRole);
+        let (mut status, rights) = self.run_for(rule, self.inner.cluster_status()).await?;
+        if !rights.has(Role::Viewer, None) {
+            status.holds.retain(|hold| rights.sees(&hold.source));
+            status
+                .foreign_slots
+                .retain(|slot| rights.sees(&slot.source));
+            (status.jobs_running, status.jobs_paused) = self.count_jobs(&rights);
+        }
+        Ok(status)
+    }
+
+    async fn init_cluster(&self, it: v1::InitClusterRequest) -> Answer<v1::InitClusterResponse> {
+        let rule = Rule::change("InitCluster", ClusterAdmin).founding();
+        let rule = rule.with("secure", it.secure);
+        self.run(rule, self.inner.init_cluster(it)).await
+    }
+
+    async fn add_member(&self, it: v1::AddMemberRequest) -> Answer<v1::MembersResponse> {
+        let rule = Rule::change("AddMember", ClusterAdmin).with("node", it.node);
+        let rule = rule
+            .with("address", &it.address)
+            .with("replace", it.replace);
+        self.outside_ledger(rule, self.inner.add_member(it)).await
+    }
+
+    async fn remove_member(&self, it: v1::RemoveMemberRequest) -> Answer<v1::MembersResponse> {
+        let rule = Rule::change("RemoveMember", ClusterAdmin);
+        let rule = rule.with("node", it.node).with("force", it.force);
+        self.outside_ledger(rule, self.inner.remove_member(it))
+            .await
+    }
+
+    async fn remove_worker(&self, worker: &str) -> Answer<()> {
+        let rule = Rule::change("RemoveWorker", ClusterAdmin).with("worker", worker);
+        self.run(rule, self.inner.remove_worker(worker)).await
+    }
+
+    async fn set_setting(&self, name: &str, value: u64) -> Answer<()> {
+        let rule = Rule::change("SetSetting", ClusterAdmin).with("set", format!("{name}:{value}"));
+        self.run(rule, self.inner.set_setting(name, value)).await
+    }
+}
+
+impl Guard {
+    async fn submit(
+        &self,
+        rule: Rule,
+        work: impl Future<Output = Answer<v1::SubmitJobResponse>>,
+    ) -> Answer<v1::SubmitJobResponse> {
+        let (answer, rights) = self.run_for(rule, work).await?;
+        self.check_repeated(&rights, answer.job, answer.existed)
+            .await?;
+        Ok(answer)
+    }
+
+    /// Refuses to answer a request key with somebody else's job. The caller would learn of that
+    /// job, and believe that its own request had been carried out.
+    async fn check_repeated(&self, rights: &Rights, job: u64, existed: bool) -> Answer<()> {
+        if !existed || rights.by_default {
+            return Ok(());
+        }
+        let replica = &self.core().replica;
+        replica.linearizable().await?;
+        let is_own = replica.read(|ledger| {
+            ledger.job(JobId(job)).is_some_and(|job| match job.owner() {
+                Principal::Anonymous => sees_job(rights, job),
+                owner => rights.owns(owner),
+            })
+        });
+        is_own.then_some(()).ok_or_else(|| {
+            Fault::new(
+                ErrorCode::AlreadyExists,
+                "another caller has used this request key",
+            )
+            .hint("choose another one")
+        })
+    }
+
+    /// Runs a change that no command carries, and proposes its audit entry before it answers.
+    async fn outside_ledger<T>(
+        &self,
+        rule: Rule,
+        work: impl Future<Output = Answer<T>>,
+    ) -> Answer<T> {
+        let answer = self.run(rule, work).await?;
+        audit::flush_now(self.inner.core()).await;
+        Ok(answer)
+    }
+
+    /// The running and the paused jobs that the caller may see.
+    fn count_jobs(&self, rights: &Rights) -> (u64, u64) {
+        self.core().replica.read(|ledger| {
+            let jobs = ledger.unsettled_jobs().filter(|job| sees_job(rights, job));
+            jobs.fold((0, 0), |(running, paused), job| match job.state() {
+                JobState::Paused => (running, paused + 1),
+                state => (running + u64::from(!state.is_terminal()), paused),
+            })
+        })
+    }
+}
+
+fn unless_dry(is_dry_run: bool, action: &'static str, need: Need) -> Rule {
+    match is_dry_run {
+        true => Rule::read(action, need),
+        false => Rule::change(action, need),
+    }
+}
+
+/// Without `into_source`, `call::check_restore_into` checks the source that the backup names.
+fn restoring(rule: Rule, it: &v1::SubmitRestoreRequest) -> Rule {
+    rule.stores(&it.from, &it.more_from)
+        .keys(&it.encryption)
+        .restoring_into(&it.into_source)
+        .with("chain", &it.subdir)
+        .with("as_of", &it.as_of)
+        .with("into_db", &it.into_db)
+        .with("new_db_name", &it.new_db_name)
+        .target(&it.target)
+}
+
+fn showing(rule: Rule, it: &v1::ShowBackupRequest) -> Rule {
+    (rule.stores(&it.collection, &it.more_collections)).keys(&it.encryption)
+}
+
+/// Addresses stay out of the audit log: one may hold a password by mistake.
+fn of_source(action: &'static str, it: &v1::RegisterSourceRequest) -> Rule {
+    let members = Vec::from_iter(it.members.iter().map(|member| member.name.as_str()));
+    let rule = Rule::change(action, ClusterAdmin).about(&it.name);
+    rule.with("members", members.join(","))
+}
+
+fn of_role(action: &'static str, it: &v1::RoleRequest) -> Rule {
+    let rule = Rule::change(action, ClusterAdmin).about(&it.source);
+    rule.with("user", &it.user).with("role", &it.role)
+}
+
+fn of_store(action: &'static str, it: &v1::AllowedStore) -> Rule {
+    let rule = Rule::change(action, ClusterAdmin).about(&it.source);
+    rule.with("prefix", prefix::normalize(&it.prefix).unwrap_or_default())
+}

@@ -1,0 +1,188 @@
+//! Checks a call's rule, runs the call, and records it.
+
+use holdfast_ledger::{AuditEntry, AuditResult};
+use holdfast_types::{ErrorCode, Fault};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tracing::Instrument;
+
+use super::call::{CALL, Call};
+use super::rights::{Rights, Subject};
+use super::rule::Rule;
+use super::{Session, audit, lock};
+use crate::api::Coordinator;
+use crate::core::Core;
+
+/// The oldest state that rights are read from. It bounds how long a revoked right still works on
+/// a coordinator that lags behind or is cut off.
+const MAX_STATE_AGE: Duration = Duration::from_secs(3);
+
+/// The `ControlApi` of one caller. Clones share the session.
+#[derive(Debug, Clone)]
+pub(crate) struct Guard {
+    pub(super) inner: Coordinator,
+    pub(super) session: Arc<Mutex<Session>>,
+    /// Another coordinator passed the call on, and records whatever no command carries.
+    is_passed_on: bool,
+}
+
+impl Guard {
+    pub(super) fn new(inner: Coordinator, session: Session, is_passed_on: bool) -> Self {
+        Self {
+            inner,
+            session: Arc::new(Mutex::new(session)),
+            is_passed_on,
+        }
+    }
+
+    pub(super) fn core(&self) -> &Core {
+        self.inner.core()
+    }
+
+    /// Runs `work` if the rule admits the caller.
+    pub(super) async fn run<T>(
+        &self,
+        rule: Rule,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        self.run_for(rule, work).await.map(|(answer, _)| answer)
+    }
+
+    /// Like [`Self::run`], and also returns the rights to filter the answer by.
+    pub(super) async fn run_for<T>(
+        &self,
+        rule: Rule,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<(T, Rights), Fault> {
+        let (core, session) = (self.core(), lock(&self.session).clone());
+        let rights = self.admit(&session, &rule).await?;
+        if !self.is_passed_on {
+            audit::note_use(core, &session.subject);
+            if session.subject.is_anonymous() {
+                let now = core.env.clock.now();
+                lock(&core.access.anonymous).note(&session, rule.action, now);
+            }
+        }
+        // The SQL port has a span of its own.
+        let span = match rule.is_change && session.interface == "grpc" {
+            true => {
+                let user = Some(rights.principal.to_string()).filter(|name| !name.is_empty());
+                tracing::info_span!("request", by = %session.address, user)
+            }
+            false => tracing::Span::none(),
+        };
+        let call = Arc::new(Call {
+            entry: rule.is_change.then(|| rule.entry(core, &session)),
+            session,
+            rights,
+            is_recorded: AtomicBool::new(false),
+        });
+        let mut record = Record {
+            guard: self,
+            call: &call,
+            result: Err(ErrorCode::Unknown),
+        };
+        let mut answer = CALL.scope(Arc::clone(&call), work.instrument(span)).await;
+        if answer.is_ok() && call.rights.by_default && !rule.is_change {
+            // This coordinator may have learnt only now that authentication is required.
+            answer = self.check(&call.session, &rule).and(answer);
+        }
+        record.result = answer.as_ref().map(drop).map_err(|fault| fault.code);
+        drop(record);
+        match answer {
+            Ok(answer) => Ok((answer, call.rights.clone())),
+            Err(fault) => Err(self.failed(&call.session, &rule, fault)),
+        }
+    }
+
+    /// Returns the caller's rights if they satisfy the rule.
+    pub(super) async fn admit(&self, session: &Session, rule: &Rule) -> Result<Rights, Fault> {
+        let (core, subject) = (self.core(), &session.subject);
+        let mut checked = self.check(session, rule);
+        let needs_leader = match &checked {
+            _ if *subject == Subject::Root => false,
+            // The right may have been granted a moment ago, through another coordinator.
+            Err(_) => !subject.is_anonymous(),
+            // While authentication is not required, reading and founding work without a leader.
+            Ok(rights) if rights.by_default && !matches!(subject, Subject::Token(_)) => {
+                rule.is_change && !rule.founds && !is_current(core)
+            }
+            Ok(_) => !is_current(core),
+        };
+        if needs_leader {
+            match checked.as_ref().is_ok_and(|rights| rights.by_default) {
+                // The change was not sent, whatever the cause, so the client may repeat it.
+                true => core.replica.linearizable().await.map_err(|fault| Fault {
+                    code: ErrorCode::NoLeader,
+                    ..fault
+                })?,
+                false => confirm(core).await?,
+            }
+            checked = self.check(session, rule);
+        }
+        checked.map_err(|fault| self.failed(session, rule, fault))
+    }
+
+    fn check(&self, session: &Session, rule: &Rule) -> Result<Rights, Fault> {
+        let rights = session.subject.rights(self.core())?;
+        rule.check(self.core(), &session.subject, &rights)?;
+        Ok(rights)
+    }
+
+    /// Records an error if it is a refusal.
+    pub(super) fn failed(&self, session: &Session, rule: &Rule, fault: Fault) -> Fault {
+        if is_refusal(fault.code) && !self.is_passed_on {
+            audit::refused(self.core(), rule.entry(self.core(), session), &fault);
+        }
+        fault
+    }
+}
+
+fn is_refusal(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::PermissionDenied | ErrorCode::Unauthenticated
+    )
+}
+
+/// Records a change that no command carried, even if the call is cancelled.
+struct Record<'a> {
+    guard: &'a Guard,
+    call: &'a Call,
+    result: Result<(), ErrorCode>,
+}
+
+impl Drop for Record<'_> {
+    fn drop(&mut self) {
+        let (Some(entry), false) = (&self.call.entry, self.guard.is_passed_on) else {
+            return;
+        };
+        let entry = match self.result {
+            Ok(()) if self.call.is_recorded.load(Ordering::Relaxed) => return,
+            Ok(()) => entry.clone(),
+            Err(code) if is_refusal(code) => return,
+            // Only the code: a message may quote the caller's input.
+            Err(code) => AuditEntry {
+                result: AuditResult::Failed,
+                error: code.as_str().to_owned(),
+                ..entry.clone()
+            },
+        };
+        audit::queue(self.guard.core(), entry);
+    }
+}
+
+/// Whether this coordinator's state is recent enough to read rights from.
+pub(super) fn is_current(core: &Core) -> bool {
+    core.replica.was_current_within(MAX_STATE_AGE)
+}
+
+/// Brings this coordinator's state up to date. The error is safe for strangers.
+pub(super) async fn confirm(core: &Core) -> Result<(), Fault> {
+    core.replica.linearizable().await.map_err(|_| {
+        let message = "this coordinator cannot check credentials, because it reaches no leader";
+        Fault::new(ErrorCode::NoLeader, message)
+            .hint("try again in a moment; the cluster key works without a leader")
+    })
+}

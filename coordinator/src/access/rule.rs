@@ -1,0 +1,301 @@
+//! What a call needs, and how that is checked.
+
+use holdfast_ledger::{AuditEntry, Job, Ledger};
+use holdfast_proto::v1;
+use holdfast_types::{Fault, HoldId, JobId, Role, ScheduleId, SourceName};
+use std::fmt::{Display, Write};
+
+use super::rights::{Rights, Subject};
+use super::{Session, audit, prefix};
+use crate::core::Core;
+
+/// The right that a call needs. Admins of the cluster have every right.
+#[derive(Debug)]
+pub(super) enum Need {
+    /// None: the call concerns only the caller.
+    Nothing,
+    /// A role anywhere. The answer is filtered by scope.
+    AnyRole,
+    /// `admin` on the cluster.
+    ClusterAdmin,
+    /// One of these roles on this source. Stores must be allowed for the source.
+    Source(&'static [Role], String),
+    /// One of these roles on whatever the stores are allowed for.
+    Stores(&'static [Role]),
+    /// The right to see a job.
+    SeeJob(u64),
+    /// `operator` in the job's scope, or being its owner.
+    ControlJob(u64),
+    /// `operator` on the schedule's source.
+    RunSchedule(u64),
+    /// `admin` on the schedule's source, or `operator` there and being its owner.
+    ChangeSchedule(u64),
+    /// `admin` on the source of a hold.
+    DropHold(u64),
+    /// Being this user, and not through a token.
+    OwnPassword(String),
+    /// Holding this token, or being the user that it acts as.
+    OwnToken(String),
+}
+
+/// The rule of one call, with its arguments.
+#[derive(Debug)]
+pub(super) struct Rule {
+    /// The call's name in the `Control` service.
+    pub(super) action: &'static str,
+    /// Changes are always audited, reads only when they are refused.
+    pub(super) is_change: bool,
+    /// The call founds the cluster, so there is no ledger yet.
+    pub(super) founds: bool,
+    need: Need,
+    /// The URIs of the stores and KMS keys that the call names.
+    uris: Vec<zeroize::Zeroizing<String>>,
+    /// The call makes a schedule remove backups, which needs `admin` on its source.
+    removes_backups: bool,
+    /// The source that the call names, if its need does not.
+    about: String,
+    /// The caller must also be a restorer on that source.
+    restores_into: bool,
+    detail: String,
+}
+
+impl Rule {
+    pub(super) fn read(action: &'static str, need: Need) -> Self {
+        Self {
+            action,
+            is_change: false,
+            founds: false,
+            need,
+            uris: Vec::new(),
+            removes_backups: false,
+            about: String::new(),
+            restores_into: false,
+            detail: String::new(),
+        }
+    }
+
+    pub(super) fn change(action: &'static str, need: Need) -> Self {
+        Self {
+            is_change: true,
+            ..Self::read(action, need)
+        }
+    }
+
+    pub(super) fn founding(self) -> Self {
+        Self {
+            founds: true,
+            ..self
+        }
+    }
+
+    pub(super) fn removing_backups(self, removes_backups: bool) -> Self {
+        Self {
+            removes_backups,
+            ..self
+        }
+    }
+
+    pub(super) fn about(self, source: &str) -> Self {
+        Self {
+            about: source.to_owned(),
+            ..self
+        }
+    }
+
+    pub(super) fn restoring_into(self, source: &str) -> Self {
+        Self {
+            restores_into: !source.is_empty(),
+            ..self.about(source)
+        }
+    }
+
+    /// Adds stores that must be allowed.
+    pub(super) fn stores<'a>(
+        mut self,
+        first: impl Into<Option<&'a String>>,
+        more: &'a [String],
+    ) -> Self {
+        let uris = first.into().into_iter().chain(more);
+        self.uris.extend(uris.map(|uri| uri.clone().into()));
+        self
+    }
+
+    /// Adds KMS keys that must be allowed.
+    pub(super) fn keys(self, keys: &Option<v1::EncryptionKeys>) -> Self {
+        self.stores(None, keys.as_ref().map_or(&[], |keys| &keys.kms))
+    }
+
+    /// Adds an argument to the audit entry, unless it is empty, 0 or false. It must not be secret.
+    pub(super) fn with(mut self, name: &str, value: impl Display) -> Self {
+        let value = value.to_string();
+        if !matches!(value.as_str(), "" | "0" | "false") {
+            // Writing to a string cannot fail.
+            let _ = write!(self.detail, " {name}={}", value.escape_debug());
+        }
+        self
+    }
+
+    pub(super) fn target(self, target: &Option<v1::Target>) -> Self {
+        let Some(target) = target else { return self };
+        self.with("databases", target.databases.join(","))
+            .with("tables", target.tables.join(","))
+    }
+
+    /// The source that the call concerns, as far as the request and the ledger show it.
+    fn source(&self, ledger: &Ledger) -> Option<String> {
+        let source = match &self.need {
+            Need::Source(_, source) => return Some(source.clone()),
+            Need::SeeJob(job) | Need::ControlJob(job) => {
+                ledger.job(JobId(*job))?.spec().source()?
+            }
+            Need::RunSchedule(id) | Need::ChangeSchedule(id) => {
+                &ledger.schedule(ScheduleId(*id))?.template.source
+            }
+            Need::DropHold(hold) => &ledger.hold(HoldId(*hold))?.source,
+            _ => return Some(self.about.clone()).filter(|it| !it.is_empty()),
+        };
+        Some(source.to_string())
+    }
+
+    /// The audit entry of the call, as if it had succeeded.
+    pub(super) fn entry(&self, core: &Core, session: &Session) -> AuditEntry {
+        // The stores come first, because a long entry is cut.
+        let uris = self.uris.iter().take(8).map(|uri| prefix::shown(uri));
+        let uris: String = uris.map(|uri| format!(" uri={uri}")).collect();
+        let source = core.replica.read(|ledger| self.source(ledger));
+        let source = source.filter(|name| name.parse::<SourceName>().is_ok());
+        let entry = AuditEntry {
+            source: audit::without_tokens(&source.unwrap_or_default()),
+            detail: audit::without_tokens((uris + &self.detail).trim_start()),
+            ..session.entry(core, self.action)
+        };
+        entry.bounded()
+    }
+
+    /// Checks the rule against this coordinator's state.
+    pub(super) fn check(&self, core: &Core, who: &Subject, rights: &Rights) -> Result<(), Fault> {
+        if rights.is_admin() {
+            return Ok(());
+        }
+        let source = core.replica.read(|ledger| {
+            let source = self.source(ledger);
+            self.check_need(ledger, who, rights, source.as_deref())
+                .map(|()| source)
+        })?;
+        if self.restores_into {
+            require(rights, &[Role::Restorer], Some(&self.about))?;
+        }
+        let has_any = |roles: &[Role], scope: Option<&str>| require(rights, roles, scope).is_ok();
+        // A backup goes only where the readers of its own source may read it.
+        prefix::check(core, rights, &self.uris, |scope| match &self.need {
+            Need::Stores(roles) => has_any(roles, scope),
+            _ if scope.is_none() => has_any(&[Role::Operator], None),
+            _ => scope == source.as_deref(),
+        })
+    }
+
+    fn check_need(
+        &self,
+        ledger: &Ledger,
+        who: &Subject,
+        rights: &Rights,
+        source: Option<&str>,
+    ) -> Result<(), Fault> {
+        let has = |role| rights.has(role, source);
+        let job = |id: &u64| ledger.job(JobId(*id)).filter(|job| sees_job(rights, job));
+        // The errors do not name a source that the caller has not named.
+        let (is_met, needed) = match &self.need {
+            Need::Nothing => (true, ""),
+            Need::AnyRole => (rights.has_anywhere(Role::Viewer), "a role"),
+            Need::ClusterAdmin => (false, "the role admin on the cluster"),
+            Need::Source(roles, source) => {
+                (require(rights, roles, Some(source)).map(|()| true)?, "")
+            }
+            Need::Stores(roles) if roles.iter().any(|role| rights.has_anywhere(*role)) => {
+                (true, "")
+            }
+            Need::Stores(roles) => return Err(rights.denied(named(roles))),
+            Need::SeeJob(id) => (
+                has(Role::Viewer) || job(id).is_some(),
+                "a role on the job's source",
+            ),
+            Need::ControlJob(id) => (
+                has(Role::Operator) || job(id).is_some_and(|job| may_control(rights, job)),
+                "the role operator on the job's source",
+            ),
+            Need::RunSchedule(_) => (
+                has(Role::Operator),
+                "the role operator on the schedule's source",
+            ),
+            Need::ChangeSchedule(id) => {
+                let schedule = ledger.schedule(ScheduleId(*id));
+                let owns = schedule.is_some_and(|schedule| rights.owns(&schedule.owner));
+                (
+                    has(Role::Admin) || owns && has(Role::Operator),
+                    "the role admin on the schedule's source, or operator as its owner",
+                )
+            }
+            Need::DropHold(_) => (has(Role::Admin), "the role admin on the hold's source"),
+            Need::OwnPassword(user) => (
+                rights.is_user(user)
+                    && rights.has_anywhere(Role::Viewer)
+                    && !matches!(who, Subject::Token(_)),
+                "the role admin on the cluster, or that user's own password or certificate",
+            ),
+            Need::OwnToken(name) => {
+                let mut tokens = ledger.tokens();
+                let token = tokens.find(|token| token.name.as_str() == name);
+                (
+                    name.is_empty() || token.is_some_and(|it| rights.owns(&it.principal())),
+                    "the role admin on the cluster, unless the token is your own",
+                )
+            }
+        };
+        if !is_met {
+            return Err(rights.denied(needed));
+        }
+        // Moving a schedule that removes backups would remove them in the new place.
+        let moves_retention = matches!(self.need, Need::ChangeSchedule(id)
+            if !self.uris.is_empty() && ledger.keep(ScheduleId(id)).is_some());
+        match (self.removes_backups || moves_retention) && !has(Role::Admin) {
+            true => Err(rights.denied("the role admin on the source, because it removes backups")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Requires one of the roles on a source, or with `None` on the cluster.
+pub(super) fn require(rights: &Rights, roles: &[Role], source: Option<&str>) -> Result<(), Fault> {
+    if roles.iter().any(|role| rights.has(*role, source)) {
+        return Ok(());
+    }
+    Err(rights.denied(match source.map(str::parse::<SourceName>) {
+        Some(Ok(source)) => format!("{} on source {source}", named(roles)),
+        _ => format!("{} on the cluster", named(roles)),
+    }))
+}
+
+fn named(roles: &[Role]) -> String {
+    let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
+    format!("the role {}", names.join(" or "))
+}
+
+/// Verifications and expiries have no source, so roles on one source see only their own.
+pub(super) fn sees_job(rights: &Rights, job: &Job) -> bool {
+    match job.spec().source() {
+        Some(source) => rights.sees(source.as_str()),
+        None => {
+            rights.has(Role::Viewer, None)
+                || rights.owns(job.owner()) && rights.has_anywhere(Role::Viewer)
+        }
+    }
+}
+
+/// An owner controls a job, unless they have been reduced to a viewer since.
+fn may_control(rights: &Rights, job: &Job) -> bool {
+    rights.owns(job.owner())
+        && match job.spec().source() {
+            Some(source) => rights.has(Role::Restorer, Some(source.as_str())),
+            None => rights.has_anywhere(Role::Restorer) || rights.has_anywhere(Role::Operator),
+        }
+}
