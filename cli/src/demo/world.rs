@@ -123,7 +123,11 @@ impl World {
                 address: coordinator.address.clone(),
             })
             .collect();
-        api.init_cluster(v1::InitClusterRequest { members }).await?;
+        api.init_cluster(v1::InitClusterRequest {
+            members,
+            secure: false,
+        })
+        .await?;
         let deadline = env.clock.monotonic() + COMES_UP_WITHIN;
         loop {
             let status = api.cluster_status().await?;

@@ -331,10 +331,11 @@ fn only_addresses_of_this_machine_are_loopback() {
         ("10.0.0.1:5", false),
         ("[::ffff:10.0.0.1]:5", false),
         ("[fe80::1]:5", false),
-        ("localhost:5", false),
+        ("localhost:5", true),
+        ("localhost.example:5", false),
         ("", false),
     ] {
-        assert_eq!(super::is_loopback(peer), expected, "{peer}");
+        assert_eq!(holdfast_env::is_loopback(peer), expected, "{peer}");
     }
 }
 

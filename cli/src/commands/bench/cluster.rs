@@ -69,7 +69,11 @@ impl BenchCluster {
                 address: address.clone(),
             })
             .collect();
-        api.init_cluster(v1::InitClusterRequest { members }).await?;
+        api.init_cluster(v1::InitClusterRequest {
+            members,
+            secure: false,
+        })
+        .await?;
         let cluster = Self {
             coordinators: processes,
             api,
