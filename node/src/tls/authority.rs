@@ -45,10 +45,7 @@ pub(super) struct Authority {
 impl Authority {
     pub(super) fn of(key: &ClusterKey) -> Result<Self, Fault> {
         let pair = key_pair(&key.authority_seed())?;
-        let id: String = (key.check_value().iter().take(4))
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        let params = authority_params(&format!("Holdfast cluster {id}"));
+        let params = authority_params(&format!("Holdfast cluster {}", key.id()));
         let certificate = params.self_signed(&pair).map_err(cannot_issue)?;
         Ok(Self {
             certificate: certificate.der().clone(),
