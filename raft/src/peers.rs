@@ -90,6 +90,7 @@ impl Peers {
                 call_timeout: None,
                 keep_alive_interval: patience,
                 keep_alive_timeout: patience,
+                ..ChannelOptions::default()
             },
             identity,
             address: config.advertised_address.clone(),

@@ -78,14 +78,20 @@ impl Authority {
     }
 }
 
-/// Returns the certificate of a cluster key's authority in PEM format, and its description.
+/// Returns the certificate of a cluster key's authority in PEM format, and its description. While
+/// the key is being changed, the authorities of the other trusted keys follow in the text.
 ///
 /// # Errors
 /// The certificate cannot be signed.
 pub fn authority_of(key: &ClusterKey) -> Result<(String, CertificateInfo), Fault> {
     let Authority {
-        certificate, pem, ..
+        certificate,
+        mut pem,
+        ..
     } = Authority::of(key)?;
+    for other in key.trusted().iter().skip(1) {
+        pem.push_str(&Authority::of(other)?.pem);
+    }
     let info = CertificateInfo::of(&certificate)
         .ok_or_else(|| cannot_issue(rcgen::Error::CouldNotParseCertificate))?;
     Ok((pem, info))
