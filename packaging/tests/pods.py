@@ -30,6 +30,8 @@ for document in documents:
         container = spec["template"]["spec"]["containers"][0]
         variables = [f"{it['name']}={it['value']}" for it in container["env"] if "value" in it]
         command = ["env", *variables, "holdfast", *container["args"]]
+        # Real pods share no directory, so the manifests allow none.
+        command.append("--external-io-allow-dir=/var/backups/holdfast")
         for placeholder, value in values.items():
             command = [word.replace(placeholder, value) for word in command]
         print(shlex.join(command), ">/dev/null 2>&1 &")

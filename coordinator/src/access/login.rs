@@ -100,6 +100,8 @@ async fn authenticate(core: &Core, origin: Origin, proof: Proof) -> Result<Sessi
         Proof::Connection(Identity::Plaintext | Identity::Anonymous) => Subject::Anonymous,
         Proof::Trusted => Subject::Trusted,
         Proof::Connection(Identity::Node) => Subject::Root,
+        // As in CockroachDB, `client.root.crt` is the built-in admin's.
+        Proof::Connection(Identity::User(name)) if name == "root" => Subject::Root,
         Proof::Connection(Identity::User(name)) => match name.parse() {
             Ok(name) => Subject::Certificate(name),
             Err(_) => return Err(refuse(core, &session, not_accepted())),
