@@ -3,6 +3,7 @@
 mod access;
 mod backups;
 mod cert;
+mod cluster_key;
 mod collection;
 mod config;
 mod connection;
@@ -25,6 +26,7 @@ pub(crate) use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs,
 };
 pub(crate) use cert::{CertCommand, IssueArgs};
+pub(crate) use cluster_key::{ClusterKeyArgs, ClusterKeyCommand};
 pub(crate) use collection::CollectionArg;
 pub(crate) use config::ConfigCommand;
 pub(crate) use connection::{ConnectionArgs, ConnectionCommand};
@@ -177,6 +179,8 @@ pub(crate) enum Command {
     /// List workers, and take missing ones off the list
     #[command(subcommand, alias = "workers")]
     Worker(WorkerCommand),
+    /// Change the cluster key while the cluster runs
+    ClusterKey(ClusterKeyArgs),
     /// Cluster settings
     #[command(subcommand, alias = "settings")]
     Setting(SettingCommand),

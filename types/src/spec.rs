@@ -1,6 +1,6 @@
 //! What a job is to do, resolved: everything a leader or a worker needs to know, fixed when the job is accepted.
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer, ser};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -332,9 +332,7 @@ impl Serialize for JobSpec {
             Self::CheckFiles(spec) => {
                 serializer.serialize_newtype_variant(name, 4, "CheckFiles", spec)
             }
-            Self::Backup(_) | Self::Restore(_) if !serializer.is_human_readable() => Err(
-                serde::ser::Error::custom("job options need a tagged encoding"),
-            ),
+            _ if !serializer.is_human_readable() => Err(ser::Error::custom("options need tags")),
             Self::Backup(spec) => {
                 let with = (spec, &spec.job_options);
                 serializer.serialize_newtype_variant(name, 5, "BackupWith", &with)
@@ -452,15 +450,19 @@ impl JobSpec {
         }
     }
 
+    /// The same, to be changed.
+    pub fn encryption_mut(&mut self) -> Option<&mut ChainKey> {
+        match self {
+            Self::Backup(spec) => spec.encryption.as_mut(),
+            Self::Restore(spec) => spec.encryption.as_mut(),
+            Self::Verify(spec) | Self::CheckFiles(spec) => spec.encryption.as_mut(),
+            Self::Expire(_) => None,
+        }
+    }
+
     /// Forgets the key: the job is over, and only that it was encrypted is still of interest.
     pub fn forget_key(&mut self) {
-        let key = match self {
-            Self::Backup(spec) => &mut spec.encryption,
-            Self::Restore(spec) => &mut spec.encryption,
-            Self::Verify(spec) | Self::CheckFiles(spec) => &mut spec.encryption,
-            Self::Expire(_) => return,
-        };
-        if let Some(key) = key {
+        if let Some(key) = self.encryption_mut() {
             key.sealed = SealedBytes::default();
             key.info = Vec::new();
         }
@@ -578,7 +580,7 @@ pub fn incremental_subdir(start: Timestamp, end: Timestamp) -> String {
 
 /// A map as a list of pairs: text formats have maps with texts as keys only.
 mod pairs {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
     use std::collections::BTreeMap;
 
     pub(super) fn serialize<K: Serialize, V: Serialize, S: Serializer>(

@@ -1,4 +1,5 @@
 //! Identities, encryption and rights, with real processes.
 
 mod certs;
+mod cluster_key;
 mod fronts;
