@@ -1,6 +1,8 @@
 //! The command line.
 
+mod access;
 mod backups;
+mod cert;
 mod cluster_key;
 mod collection;
 mod config;
@@ -17,9 +19,13 @@ mod times;
 mod user;
 mod words;
 
+pub(crate) use access::{
+    AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand, TokenCommand,
+};
 pub(crate) use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs,
 };
+pub(crate) use cert::{CertCommand, IssueArgs};
 pub(crate) use cluster_key::{ClusterKeyArgs, ClusterKeyCommand};
 pub(crate) use collection::CollectionArg;
 pub(crate) use config::ConfigCommand;
@@ -31,7 +37,7 @@ pub(crate) use jobs::{
 pub(crate) use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
 pub(crate) use member::{MemberAddress, ONLY_MEMBER, RawAddress};
 pub(crate) use node::{
-    BenchCommand, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberCommand,
+    BenchCommand, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand,
     MvccCommand, MvccMember, NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs,
     WorkerCommand,
 };
@@ -85,6 +91,9 @@ pub(crate) struct Globals {
     /// Print JSON instead of text: one document, or one a line for watches
     #[arg(long, global = true)]
     pub(crate) json: bool,
+
+    #[command(flatten)]
+    pub(crate) credentials: CredentialArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -114,8 +123,15 @@ pub(crate) enum Command {
     Config(ConfigCommand),
     /// Give new coordinators their identity, or make a cluster key
     Init(InitArgs),
+    /// Create and list certificates
+    #[command(subcommand, alias = "certs", after_help = help::CERT)]
+    Cert(CertCommand),
     /// Show the cluster, and until when each source is protected
-    Status,
+    Status {
+        /// Show instead who still comes without credentials, and which coordinators are open
+        #[arg(long)]
+        security: bool,
+    },
     /// Show what needs a person, and what helps
     #[command(after_help = help::HEALTH)]
     Health(HealthArgs),
@@ -134,7 +150,27 @@ pub(crate) enum Command {
     /// Stored URIs of stores: external connections
     #[command(subcommand, alias = "connections")]
     Connection(ConnectionCommand),
-    /// Users of the SQL port
+    /// Log in with a password, and keep a token in a profile
+    #[command(after_help = help::LOGIN)]
+    Login(LoginArgs),
+    /// Revoke the profile's token, and remove the profile
+    Logout,
+    /// Show who the cluster takes you for, and your roles
+    #[command(after_help = help::LOGIN)]
+    Whoami,
+    /// Grant, revoke and list the roles of users
+    #[command(subcommand, alias = "roles", after_help = help::ROLE)]
+    Role(RoleCommand),
+    /// Credentials for programs
+    #[command(subcommand, alias = "tokens", after_help = help::TOKEN)]
+    Token(TokenCommand),
+    /// The stores and KMS keys that users may name
+    #[command(subcommand, alias = "stores", after_help = help::STORE)]
+    Store(StoreCommand),
+    /// Show who did what
+    #[command(after_help = help::AUDIT)]
+    Audit(AuditArgs),
+    /// Add, change and drop users
     #[command(subcommand, alias = "users")]
     User(UserCommand),
     /// Add, remove and list coordinators
@@ -236,6 +272,16 @@ mod tests {
             "holdfast user list --json",
             "holdfast sql --source bank -e SHOW",
             "holdfast init --key-file k",
+            "holdfast start --single --data-dir d --secure --certs-dir c",
+            "holdfast mvcc serve --data-dir d --key-file k --certs-dir c",
+            "holdfast bench tls --size-mib 8 --spans 100 --rounds 1",
+            "holdfast init --secure --key-file k --members 1=a:1",
+            "holdfast --key-file k status --security",
+            "holdfast job list --certs-dir c --user ann",
+            "holdfast start --single --data-dir d --audit-log -",
+            "holdfast token show ci",
+            "holdfast role show",
+            "holdfast audit list",
             "holdfast status --json",
             "holdfast health --json --max-age 36h",
             "holdfast health --nagios",
@@ -374,6 +420,11 @@ mod tests {
             "holdfast source add bank",
             "holdfast connection create vault",
             "holdfast user add",
+            "holdfast token create",
+            "holdfast token create --role boss",
+            "holdfast token create --role viewer --expires 0d",
+            "holdfast role grant ann operator",
+            "holdfast audit --since soon",
             "holdfast start --single --data-dir d --sql-addr a:1 --sql-cert c.pem",
             "holdfast start --single --data-dir d --sql-addr a:1 --sql-key k.pem",
             "holdfast start --single --data-dir d --sql-cert c.pem --sql-key k.pem",

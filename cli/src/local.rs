@@ -1,13 +1,14 @@
 //! What a command needs of a cluster, in this process and for as long as the command. It is the same code that a cluster
-//! runs, with one coordinator and one worker on loopback, so that there is no second, less tested way to back up and restore.
+//! runs, with one coordinator and one worker, so that there is no second, less tested way to back up and restore.
 
+mod pipes;
 mod state;
 
 pub(crate) use state::StateDirectory;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_collection::StoreOptions;
-use holdfast_env::Env;
+use holdfast_env::{Env, Net};
 use holdfast_types::{ErrorCode, Fault, JobState, Locality};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,9 @@ use std::time::Duration;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{WaitCondition, follow, report, state_of};
-use crate::roles::{self, CoordinatorRole, RunningCoordinator, RunningWorker, WorkerRole};
+use crate::roles::{
+    self, CoordinatorRole, RunningCoordinator, RunningWorker, Security, WorkerRole,
+};
 
 /// Tasks that the one worker does at once, unless told otherwise.
 pub(crate) const SLOTS: u32 = 4;
@@ -43,8 +46,16 @@ pub(crate) struct LocalCluster {
     /// `None` while there is no room for them.
     nodes: Option<Nodes>,
     directory: StateDirectory,
-    slots: u32,
-    pg_tools: Option<String>,
+    options: LocalOptions,
+}
+
+/// The options of its worker.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalOptions {
+    pub(crate) slots: u32,
+    pub(crate) pg_tools: Option<String>,
+    /// The network that reaches `mvcc` members which need a cluster key.
+    pub(crate) member_net: Option<Arc<dyn Net>>,
 }
 
 /// What it consists of.
@@ -58,20 +69,22 @@ impl Nodes {
     async fn start(
         env: &Env,
         directory: &StateDirectory,
-        slots: u32,
-        pg_tools: Option<String>,
+        options: LocalOptions,
     ) -> Result<Self, Fault> {
         let key_file = directory.path(KEY_FILE);
         roles::make_key(env, &key_file).await?;
+        let env = &pipes::with_pipes(env);
         let coordinator = roles::start_coordinator(
             env,
             CoordinatorRole {
                 node: 1,
-                listen: "127.0.0.1:0".to_owned(),
+                listen: pipes::ADDRESS.to_owned(),
                 advertise: None,
                 data_dir: directory.path(STATE),
                 key_file: key_file.clone(),
+                security: Security::default(),
                 stores: StoreOptions::default(),
+                audit_sink: None,
                 alone: true,
                 for_good: true,
             },
@@ -84,12 +97,14 @@ impl Nodes {
             WorkerRole {
                 id: "local".parse()?,
                 locality: Locality::default(),
-                slots,
+                slots: options.slots,
                 coordinators: vec![coordinator.address.clone()],
                 key_file,
+                security: Security::default(),
                 stores: StoreOptions::default(),
                 work_dir: Some(directory.path("work")),
-                pg_tools,
+                pg_tools: options.pg_tools,
+                member_net: options.member_net,
             },
         )
         .await?;
@@ -108,23 +123,26 @@ impl Nodes {
 impl LocalCluster {
     /// Starts one that leaves nothing behind, and waits until it takes requests.
     pub(crate) async fn start(env: &Env) -> Result<Self, Fault> {
-        Self::start_in(env, StateDirectory::temporary()?, SLOTS, None).await
+        let options = LocalOptions {
+            slots: SLOTS,
+            pg_tools: None,
+            member_net: None,
+        };
+        Self::start_in(env, StateDirectory::temporary()?, options).await
     }
 
     /// Starts one with its state in a directory, and waits until it takes requests.
     pub(crate) async fn start_in(
         env: &Env,
         directory: StateDirectory,
-        slots: u32,
-        pg_tools: Option<String>,
+        options: LocalOptions,
     ) -> Result<Self, Fault> {
-        let nodes = Box::pin(Nodes::start(env, &directory, slots, pg_tools.clone())).await?;
+        let nodes = Box::pin(Nodes::start(env, &directory, options.clone())).await?;
         let cluster = Self {
             api: Arc::clone(&nodes.coordinator.api),
             nodes: Some(nodes),
             directory,
-            slots,
-            pg_tools,
+            options,
         };
         cluster.ready(env).await?;
         Ok(cluster)
@@ -135,9 +153,14 @@ impl LocalCluster {
         self.api.as_ref()
     }
 
+    /// The file of its cluster key.
+    pub(crate) fn key_file(&self) -> String {
+        self.directory.path(KEY_FILE)
+    }
+
     /// What tells its slots and publications on a server from those of other clusters.
     pub(crate) async fn tag(&self, env: &Env) -> Result<String, Fault> {
-        let key = roles::read_key(env, &self.directory.path(KEY_FILE)).await?;
+        let key = roles::read_key(env, &self.key_file()).await?;
         Ok(key.tag())
     }
 
@@ -264,8 +287,8 @@ impl LocalCluster {
             () = roles::interrupted() => return Ok(false),
             room = self.room(&context.env) => room?,
         }
-        let (slots, tools) = (self.slots, self.pg_tools.clone());
-        let nodes = Box::pin(Nodes::start(&context.env, &self.directory, slots, tools)).await?;
+        let options = self.options.clone();
+        let nodes = Box::pin(Nodes::start(&context.env, &self.directory, options)).await?;
         self.api = Arc::clone(&nodes.coordinator.api);
         self.nodes = Some(nodes);
         self.ready(&context.env).await?;

@@ -1,16 +1,20 @@
 //! Starting the roles of a process. Front-end commands see only `ControlApi`; this is where the binary is wired together.
 
+mod audit_log;
+mod security;
 mod signals;
 mod sources;
 
+pub(crate) use audit_log::audit_sink;
+pub(crate) use security::{Security, keyed_net};
 pub(crate) use signals::interrupted;
 
-use holdfast_client::{ControlApi, Verifiers};
+use holdfast_client::{ControlApi, Logins};
 use holdfast_collection::{StoreOptions, SystemStores};
 use holdfast_coordinator::{
-    Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
+    AuditSink, Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
 };
-use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_env::{Env, Net, is_loopback};
 use holdfast_metrics::MetricsServer;
 use holdfast_mvcc::{MvccStore, ServeHandle, serve};
 use holdfast_node::{ClusterKey, Tls};
@@ -28,6 +32,8 @@ use crate::typed_line;
 
 /// How long a node that is alone for good listens for others.
 const ALONE: Duration = Duration::from_millis(40);
+/// The time between two looks at a coordinator that is starting.
+const STATUS_AGAIN: Duration = Duration::from_millis(200);
 /// Free bytes below which such a node accepts no new work: its log is short.
 pub(crate) const RESERVE_ALONE: u64 = 64 << 20;
 
@@ -53,8 +59,11 @@ pub(crate) struct CoordinatorRole {
     pub(crate) advertise: Option<String>,
     pub(crate) data_dir: String,
     pub(crate) key_file: String,
+    pub(crate) security: Security,
     /// What it allows stores.
     pub(crate) stores: StoreOptions,
+    /// Where it also writes its audit entries.
+    pub(crate) audit_sink: Option<AuditSink>,
     /// A cluster of one, which initialises itself.
     pub(crate) alone: bool,
     /// Nobody else will ever belong to the cluster: there is no leader to wait for.
@@ -69,12 +78,15 @@ pub(crate) struct WorkerRole {
     pub(crate) slots: u32,
     pub(crate) coordinators: Vec<String>,
     pub(crate) key_file: String,
+    pub(crate) security: Security,
     /// What it allows stores.
     pub(crate) stores: StoreOptions,
     /// What does not fit into memory goes here; below the system's temporary directory if `None`.
     pub(crate) work_dir: Option<String>,
     /// Where PostgreSQL's programs are looked for first.
     pub(crate) pg_tools: Option<String>,
+    /// The network that reaches `mvcc` members, if they have another key than the worker.
+    pub(crate) member_net: Option<Arc<dyn Net>>,
 }
 
 /// A member of the embedded store to serve.
@@ -82,6 +94,9 @@ pub(crate) struct WorkerRole {
 pub(crate) struct MemberRole {
     pub(crate) directory: String,
     pub(crate) listen: String,
+    /// Without a key, the member has no TLS.
+    pub(crate) key_file: Option<String>,
+    pub(crate) security: Security,
     /// How long history is kept; the store's own setting if `None`.
     pub(crate) time_to_live: Option<Millis>,
 }
@@ -93,8 +108,9 @@ pub(crate) struct RunningCoordinator {
     pub(crate) address: String,
     /// What can be asked of it, without a wire in between.
     pub(crate) api: Arc<dyn ControlApi>,
-    /// What the passwords of users are checked against.
-    pub(crate) verifiers: Arc<dyn Verifiers>,
+    /// Lets in the callers of the SQL and metrics ports.
+    logins: Arc<dyn Logins>,
+    tls: Tls,
     handle: CoordinatorHandle,
 }
 
@@ -102,6 +118,28 @@ impl RunningCoordinator {
     /// Whether it leads its cluster, and takes workers on.
     pub(crate) fn is_leading(&self) -> bool {
         self.handle.is_leading()
+    }
+
+    /// Warns if other machines reach it without credentials. It knows that only once it has read
+    /// its log, so the warning may come after the start.
+    pub(crate) fn warn_if_open(&self, output: Output) {
+        if is_loopback(&self.address) {
+            return;
+        }
+        let (api, address) = (Arc::clone(&self.api), self.address.clone());
+        tokio::spawn(async move {
+            let status = loop {
+                match api.cluster_status().await {
+                    Ok(status) if !status.starting => break status,
+                    _ => tokio::time::sleep(STATUS_AGAIN).await,
+                }
+            };
+            if !status.authentication_required {
+                output.warning(&format!(
+                    "everybody who reaches {address} can copy and remove backups: start with --secure, or see `holdfast status --security`"
+                ));
+            }
+        });
     }
 
     /// Waits until it can serve no more, and tells why.
@@ -180,22 +218,21 @@ pub(crate) async fn start_coordinator(
     role: CoordinatorRole,
 ) -> Result<RunningCoordinator, Fault> {
     let key = read_key(env, &role.key_file).await?;
-    let mut raft = RaftConfig::new(
-        NodeId(role.node),
-        role.data_dir,
-        role.advertise.unwrap_or_default(),
-    );
+    let advertise = role.advertise.unwrap_or_default();
+    let tls = (role.security.tls(env, &key, &[&role.listen, &advertise])).await?;
+    let mut raft = RaftConfig::new(NodeId(role.node), role.data_dir, advertise);
     if role.for_good {
         raft.election_min = ALONE;
         raft.election_max = 2 * ALONE;
         raft.heartbeat = ALONE / 2;
         raft.disk_reserve = RESERVE_ALONE;
     }
-    let tls = Tls::of_key(env, &key);
     let mut config = CoordinatorConfig::new(raft, role.listen, key);
     if !role.for_good {
-        config.plaintext = PlaintextPolicy::allowed();
+        config.plaintext = role.security.plaintext();
     }
+    config.secure = role.security.secure;
+    config.audit_sink = role.audit_sink;
     if role.alone {
         config.bootstrap = Bootstrap::Init(Vec::new());
     }
@@ -205,7 +242,8 @@ pub(crate) async fn start_coordinator(
     Ok(RunningCoordinator {
         address: handle.address().to_owned(),
         api: Arc::new(handle.api()),
-        verifiers: Arc::new(handle.api()),
+        logins: Arc::new(handle.api()),
+        tls,
         handle,
     })
 }
@@ -216,9 +254,9 @@ pub(crate) async fn start_sql(
     options: SqlOptions,
     coordinator: &RunningCoordinator,
 ) -> Result<SqlServer, Fault> {
-    let api = Arc::clone(&coordinator.api);
-    let verifiers = Arc::clone(&coordinator.verifiers);
-    SqlServer::start(options, env.clone(), api, verifiers).await
+    let tls = Some(coordinator.tls.clone());
+    let options = SqlOptions { tls, ..options };
+    SqlServer::start(options, env.clone(), Arc::clone(&coordinator.logins)).await
 }
 
 /// Shows Prometheus what a coordinator knows.
@@ -227,16 +265,19 @@ pub(crate) async fn start_metrics(
     listen: &str,
     coordinator: &RunningCoordinator,
 ) -> Result<MetricsServer, Fault> {
-    MetricsServer::start(listen, env.clone(), Arc::clone(&coordinator.api)).await
+    let env = Env {
+        net: coordinator.tls.http_net(),
+        ..env.clone()
+    };
+    MetricsServer::start(listen, env, Arc::clone(&coordinator.logins)).await
 }
 
 /// Starts a worker.
 pub(crate) async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, Fault> {
     let key = read_key(env, &role.key_file).await?;
     let work_dir = role.work_dir.unwrap_or_else(|| temporary(&key, &role.id));
-    let tls = Tls::of_key(env, &key);
-    // Members that were started without a key file have no TLS.
-    let members = tls.net(PlaintextPolicy::allowed());
+    let tls = role.security.tls(env, &key, &[]).await?;
+    let members = (role.member_net).unwrap_or_else(|| role.security.member_net(&tls));
     let sources = Arc::new(Sources::new(
         env,
         members,
@@ -247,7 +288,7 @@ pub(crate) async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningW
     let mut config = WorkerConfig::new(role.id, role.coordinators, key);
     config.locality = role.locality;
     config.slots = role.slots;
-    config.plaintext = PlaintextPolicy::allowed();
+    config.plaintext = role.security.plaintext();
     let stores = Arc::new(SystemStores::with_options(env, role.stores));
     let env = tls.env(config.plaintext.clone());
     Worker::start(config, env, sources, stores).map(RunningWorker)
@@ -270,6 +311,16 @@ impl RunningMember {
         self.0.address().to_owned()
     }
 
+    /// Warns if other machines reach it, for a member that serves clients without the key.
+    pub(crate) fn warn_if_exposed(&self, output: Output, flag: &str) {
+        let address = self.0.address();
+        if !is_loopback(address) {
+            output.warning(&format!(
+                "everybody who reaches {address} can read and change this member: start it with {flag}"
+            ));
+        }
+    }
+
     /// Ends it in order.
     pub(crate) async fn shutdown(self) {
         self.0.shutdown().await;
@@ -278,6 +329,13 @@ impl RunningMember {
 
 /// Serves a member of the embedded store.
 pub(crate) async fn start_member(env: &Env, role: MemberRole) -> Result<RunningMember, Fault> {
+    let plaintext = role.security.plaintext();
+    let mut serving = env.clone();
+    if let Some(path) = &role.key_file {
+        let key = read_key(env, path).await?;
+        let tls = role.security.tls(env, &key, &[&role.listen]).await?;
+        serving = tls.env(plaintext.clone());
+    }
     let store = MvccStore::open(
         env.clone(),
         &role.directory,
@@ -287,9 +345,8 @@ pub(crate) async fn start_member(env: &Env, role: MemberRole) -> Result<RunningM
     if let Some(ttl) = role.time_to_live {
         store.set_time_to_live(ttl).await?;
     }
-    serve(env, &role.listen, store, PlaintextPolicy::allowed())
-        .await
-        .map(RunningMember)
+    let served = serve(&serving, &role.listen, store, plaintext).await?;
+    Ok(RunningMember(served))
 }
 
 #[cfg(test)]

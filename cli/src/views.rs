@@ -3,6 +3,7 @@
 //! Messages of `proto/holdfast/v1/control.proto` serialise themselves, by the rules in
 //! `proto/build/json.rs`. A view has fields of its own only where its document differs.
 
+mod access;
 mod backups;
 mod check;
 mod cluster;
@@ -21,6 +22,9 @@ mod user;
 
 use holdfast_types::AsOf;
 
+pub(crate) use access::{
+    allowed_stores_text, audit_text, caller_text, grants_text, security_text, tokens_text,
+};
 pub(crate) use backups::{ChainsView, ExpiryView, ShownChainView};
 pub(crate) use check::{CheckView, DryRunView};
 pub(crate) use cluster::{MembersView, SettingsView, StatusView, WorkersView};

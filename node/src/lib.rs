@@ -12,4 +12,7 @@ pub use key_file::{KeyFile, KeyState};
 pub use logging::{LogFormat, init_logging};
 pub use password::{password_matches, verifier_of};
 pub use supervisor::{Backoff, Busy, Supervised, supervise};
-pub use tls::{NODE_USER, Tls, TlsOptions};
+pub use tls::{
+    CertificateInfo, NODE_USER, NewCertificate, OwnAuthority, Tls, TlsOptions, authority_of,
+    client_identity, presented_authority,
+};

@@ -7,12 +7,20 @@
 mod authority;
 mod errors;
 mod files;
+mod fronts;
+mod info;
 mod net;
+mod own;
 mod settings;
 mod socket;
 
 #[cfg(test)]
 mod tests;
+
+pub use authority::authority_of;
+pub use fronts::{client_identity, presented_authority};
+pub use info::CertificateInfo;
+pub use own::{NewCertificate, OwnAuthority};
 
 use holdfast_env::{Env, Net, PlaintextPolicy};
 use holdfast_types::{Fault, Timestamp};
@@ -31,6 +39,8 @@ pub const NODE_USER: &str = "node";
 
 /// The time between two checks for changed files.
 const RELOAD_EVERY: Duration = Duration::from_secs(2);
+/// The time between two warnings that a certificate expires.
+const WARN_EVERY: Duration = Duration::from_secs(60 * 60);
 /// The age, in milliseconds, at which a process replaces the certificate that it issued itself.
 const RENEW_AFTER: u64 = 60 * 60 * 1000;
 
@@ -45,6 +55,8 @@ pub struct TlsOptions {
     pub user: Option<String>,
     /// A file with further authorities that may sign the certificates of servers.
     pub ca_file: Option<String>,
+    /// The same, as the content of such a file.
+    pub ca_pem: Option<String>,
     /// Host names and addresses for the certificate that the process issues itself. Only other
     /// programs' clients need them. Those of the loopback interface are always included.
     pub hosts: Vec<String>,
@@ -124,6 +136,15 @@ impl Tls {
     #[must_use]
     pub fn net(&self, plaintext: PlaintextPolicy) -> Arc<dyn Net> {
         Arc::new(TlsNet::new(self.clone(), plaintext))
+    }
+
+    /// Returns a network for reaching `mvcc` members that may lack this process's key.
+    ///
+    /// It continues without TLS if a member has none, or has the key of another cluster. Such a
+    /// member decides itself whether it serves clients without a certificate.
+    #[must_use]
+    pub fn lenient_net(&self) -> Arc<dyn Net> {
+        Arc::new(TlsNet::lenient(self.clone()))
     }
 
     /// Returns the environment with [`Tls::net`] as its network.
@@ -228,7 +249,7 @@ async fn reload_key(shared: Weak<Shared>, key: ClusterKey) {
 /// Reloads the files until the process has no more use for them. While they are unusable, for
 /// example halfway through a copy, the previous certificates stay in use.
 async fn reload_files(shared: Weak<Shared>) {
-    let mut last_error = None;
+    let (mut last_error, mut next_warning) = (None, Duration::ZERO);
     loop {
         tokio::time::sleep(RELOAD_EVERY).await;
         let Some(shared) = shared.upgrade() else {
@@ -241,6 +262,11 @@ async fn reload_files(shared: Weak<Shared>) {
                 tracing::warn!(%fault, "cannot reload the certificates; the previous ones stay in use");
             }
             _ => {}
+        }
+        let clock = &shared.env.clock;
+        if reloaded == Ok(true) || clock.monotonic() >= next_warning {
+            shared.lock().files.warn_of_expiry(clock.now());
+            next_warning = clock.monotonic() + WARN_EVERY;
         }
         last_error = reloaded.err();
     }

@@ -23,6 +23,7 @@ const GROUPS: [(&str, &[&str]); 3] = [
             "start",
             "config",
             "init",
+            "cert",
             "status",
             "health",
             "source",
@@ -30,7 +31,6 @@ const GROUPS: [(&str, &[&str]); 3] = [
             "job",
             "hold",
             "connection",
-            "user",
             "member",
             "worker",
             "setting",
@@ -49,6 +49,11 @@ const GROUPS: [(&str, &[&str]); 3] = [
             "version",
         ],
     ),
+];
+
+/// The commands about access. They share a line, so that the help still fits one screen.
+const ACCESS: [&str; 8] = [
+    "login", "logout", "whoami", "user", "role", "token", "store", "audit",
 ];
 
 const START: &str = "\
@@ -84,6 +89,22 @@ Examples:
   holdfast backups show /backups/shop
   holdfast backups expire /backups/shop --older-than 30d --dry-run";
 
+pub(super) const CERT: &str = "\
+A cluster needs none of these: its key file is enough for TLS.
+
+Files in --certs-dir:
+  ca.crt                    the trusted authorities
+  ca-client.crt             optional: other authorities for clients
+  node.crt, node.key        a coordinator, worker or member
+  client.USER.crt, .key     a user
+
+Examples:
+  holdfast cert create-ca --certs-dir certs --ca-key safe/ca.key
+  holdfast cert create-node db1.example --certs-dir certs --ca-key safe/ca.key
+  holdfast cert create-client ann --certs-dir certs --ca-key safe/ca.key
+  holdfast cert list --certs-dir certs
+  holdfast cert show-ca --key-file cluster.key";
+
 pub(super) const VERIFY: &str = "\
 Examples:
   holdfast verify /backups/shop
@@ -111,6 +132,55 @@ Examples:
   holdfast schedule create shop INTO 's3://bucket/shop?AUTH=implicit' --recurring @hourly
   holdfast schedule list";
 
+pub(super) const LOGIN: &str = "\
+Every command takes these options, which win over the profile:
+  --key-file FILE    HOLDFAST_KEY_FILE    the cluster key: you are root
+  --token-file FILE  HOLDFAST_TOKEN_FILE  a token; or HOLDFAST_TOKEN
+  --user NAME        HOLDFAST_USER        with HOLDFAST_PASSWORD_FILE, or with
+  --certs-dir DIR    HOLDFAST_CERTS_DIR   ca.crt and client.NAME.crt and .key
+  --ca-file FILE     HOLDFAST_CA_FILE     the cluster's certificate authority
+
+The profile is ~/.config/holdfast/profile.json, or the file in HOLDFAST_PROFILE.
+
+Examples:
+  holdfast login ann --coordinator backup1:7420,backup2:7420 --ca-file ca.crt
+  holdfast whoami
+  holdfast whoami --key-file /etc/holdfast/cluster.key
+  holdfast logout";
+
+pub(super) const ROLE: &str = "\
+Roles:
+  viewer    sees jobs, schedules and metrics; every other role includes it
+  operator  backs up, and controls backups and schedules
+  restorer  restores and reads backups
+  admin     does everything
+
+Examples:
+  holdfast role grant operator ann
+  holdfast role grant restorer bob --source shop
+  holdfast role revoke restorer bob --source shop
+  holdfast role list";
+
+pub(super) const TOKEN: &str = "\
+A program gives its token in HOLDFAST_TOKEN, or in the file HOLDFAST_TOKEN_FILE.
+
+Examples:
+  holdfast token create nightly --role operator --source shop --expires 90d
+  holdfast token list
+  holdfast token revoke nightly";
+
+pub(super) const STORE: &str = "\
+Examples:
+  holdfast store allow external://vault
+  holdfast store allow 's3://bucket/shop?AUTH=implicit' --source shop
+  holdfast store list";
+
+pub(super) const AUDIT: &str = "\
+Examples:
+  holdfast audit --since 36h
+  holdfast audit --by ann --action SubmitRestore
+  holdfast audit --result denied --limit 1000 --json";
+
 /// The command line as it is typed.
 pub(crate) fn command() -> Command {
     let command = Cli::command();
@@ -129,6 +199,7 @@ fn template(command: &Command) -> String {
             text.push_str(&format!("  {name:<12}{about}\n"));
         }
     }
+    text.push_str(&format!("Access:\n  {}\n", ACCESS.join(", ")));
     format!("{text}\nOptions:\n{{options}}\n\n{START}")
 }
 
@@ -142,9 +213,10 @@ mod tests {
         let help = command.render_help().to_string();
         for subcommand in Cli::command().get_subcommands() {
             let line = format!("\n  {} ", subcommand.get_name());
-            let is_there = help.contains(&line);
+            let is_there = help.contains(&line) || ACCESS.contains(&subcommand.get_name());
             assert_eq!(is_there, !subcommand.is_hide_set(), "{line}: {help}");
         }
+        assert!(help.contains(&ACCESS.join(", ")), "{help}");
         assert!(help.lines().count() <= 50, "{help}");
         for line in help.lines() {
             assert!(line.chars().count() <= 80, "{line}");
@@ -155,7 +227,8 @@ mod tests {
     #[test]
     fn every_example_is_understood() {
         let texts = [
-            START, BACKUP, RESTORE, BACKUPS, VERIFY, CONFIG, HEALTH, SOURCE, SCHEDULE,
+            START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
+            ROLE, TOKEN, STORE, AUDIT,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

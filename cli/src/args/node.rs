@@ -1,6 +1,6 @@
 //! Arguments of commands about processes, clusters and sources.
 
-use clap::builder::TypedValueParser;
+use clap::builder::{BoolishValueParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_types::{AsOf, Locality, Millis, SourceName, TableName, WorkerId};
 use std::str::FromStr;
@@ -96,6 +96,12 @@ pub(crate) struct StartArgs {
     /// The cluster key that all processes share; with --single, made in the data directory if left out
     #[arg(long, value_name = "FILE", env = "HOLDFAST_KEY_FILE")]
     pub(crate) key_file: Option<String>,
+    /// Require authentication for everything, and never talk to another process without TLS
+    #[arg(long, env = "HOLDFAST_SECURE", value_parser = BoolishValueParser::new())]
+    pub(crate) secure: bool,
+    /// Own certificates: ca.crt, node.crt and node.key. They are read again when they change
+    #[arg(long, value_name = "DIR", env = "HOLDFAST_CERTS_DIR")]
+    pub(crate) certs_dir: Option<String>,
     /// Where this process is: region=eu,zone=b
     #[arg(long, value_name = "LOCALITY", default_value = "")]
     pub(crate) locality: Locality,
@@ -119,7 +125,7 @@ pub(crate) struct StartArgs {
     /// Where the coordinator listens for SQL, as PostgreSQL's clients speak it; port 0 takes a free one. Nowhere if left out
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) sql_addr: Option<String>,
-    /// Let everybody who connects from this machine run SQL, under any name and without a password; all others need a user's password
+    /// Let everybody who connects from this machine run SQL, under any name and without a password, until authentication is required
     #[arg(long, requires = "sql_addr")]
     pub(crate) sql_trust_loopback: bool,
     /// The certificate, as PEM, that SQL is encrypted with; it is read again when it changes
@@ -131,9 +137,12 @@ pub(crate) struct StartArgs {
     /// Let users of other machines run SQL without encryption: whoever is on the way reads and changes statements, URIs with secrets among them
     #[arg(long, requires = "sql_addr")]
     pub(crate) sql_allow_plaintext: bool,
-    /// Where the coordinator shows Prometheus, at /metrics, how the cluster is; to everybody who asks. Port 0 takes a free one. Nowhere if left out
+    /// Where the coordinator shows Prometheus, at /metrics, how the cluster is. Port 0 takes a free one. Nowhere if left out
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) metrics_addr: Option<String>,
+    /// Also append this coordinator's audit entries to a file, as JSON lines; `-` is stderr
+    #[arg(long, value_name = "FILE")]
+    pub(crate) audit_log: Option<String>,
     /// Log as JSON lines
     #[arg(long)]
     pub(crate) log_json: bool,
@@ -144,11 +153,15 @@ pub(crate) struct InitArgs {
     /// All coordinators of the new cluster; the one that is asked, alone, if left out
     #[arg(long, value_name = "ID=HOST:PORT", value_delimiter = ',')]
     pub(crate) members: Vec<NodeAddress>,
-    /// Make a new cluster key file at this path, and nothing else
-    #[arg(long, value_name = "FILE", conflicts_with = "members")]
+    /// Require authentication from the start
+    #[arg(long)]
+    pub(crate) secure: bool,
+    /// Alone: make a new cluster key file at this path, and nothing else. With --members or
+    /// --secure: the cluster key to authenticate with
+    #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<String>,
     /// A collection, which other programs want to have prepared
-    #[arg(hide = true, conflicts_with_all = ["members", "key_file"])]
+    #[arg(hide = true, conflicts_with_all = ["members", "key_file", "secure"])]
     pub(crate) collection: Option<CollectionArg>,
 }
 
@@ -345,6 +358,12 @@ pub(crate) enum MvccCommand {
         /// How long history is kept, in seconds
         #[arg(long, value_name = "SECONDS")]
         ttl_s: Option<u64>,
+        /// The cluster key. With it, the member serves only its holders, and only over TLS
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<String>,
+        /// Own certificates: ca.crt, node.crt and node.key
+        #[arg(long, value_name = "DIR", requires = "key_file")]
+        certs_dir: Option<String>,
     },
     /// What a member holds
     Status {
@@ -422,6 +441,9 @@ pub(crate) struct MemberArg {
     /// The member
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_MEMBER)]
     pub(crate) member: String,
+    /// The cluster key, for a member that has one; the file in HOLDFAST_KEY_FILE if left out
+    #[arg(long, value_name = "FILE")]
+    pub(crate) key_file: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -490,6 +512,21 @@ pub(crate) enum BenchCommand {
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
         rounds: u32,
         /// Where dumps and collections go; a temporary directory if left out
+        #[arg(long, value_name = "DIR")]
+        directory: Option<String>,
+    },
+    /// The cost of TLS for a backup, for checkpoints and for the submission of a job
+    Tls {
+        /// Size of the data, in MiB
+        #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u64).range(1..=1_048_576))]
+        size_mib: u64,
+        /// How many checkpoints are sent
+        #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+        spans: u32,
+        /// How often each is measured; the medians are shown
+        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+        rounds: u32,
+        /// Where everything goes; a temporary directory if left out
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },

@@ -9,11 +9,11 @@ use holdfast_types::{ErrorCode, Fault, WorkerId};
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use crate::args::{MvccMember, NodeRole, StartArgs};
+use crate::args::{NodeRole, StartArgs};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::roles::{
-    self, CoordinatorRole, MemberRole, RunningCoordinator, RunningMember, RunningWorker,
+    self, CoordinatorRole, MemberRole, RunningCoordinator, RunningMember, RunningWorker, Security,
     StartedView, WorkerRole,
 };
 
@@ -69,6 +69,11 @@ pub(super) fn check(arguments: &StartArgs) -> Result<(), Fault> {
             "a worker does not listen for SQL, and shows no metrics: coordinators do",
         )
         .hint("give --sql-addr and --metrics-addr to a process with a coordinator"));
+    } else if arguments.audit_log.is_some() {
+        return Err(
+            Fault::new(ErrorCode::InvalidArgument, "a worker has no audit log")
+                .hint("give --audit-log to a process with a coordinator"),
+        );
     }
     match arguments.key_file.is_some() || arguments.single {
         true => Ok(()),
@@ -85,22 +90,44 @@ async fn start(
     let key_file = key_file(env, &arguments).await?;
     roles::warn_of_public_key(context.output, &key_file);
     let stores = arguments.stores.options(env).await?;
+    let security = Security {
+        secure: arguments.secure,
+        certs_dir: arguments.certs_dir.clone(),
+    };
     for member in &arguments.mvcc {
-        running.members.push(start_member(env, member).await?);
+        // Like the coordinator, it serves released programs until the process is secure.
+        let role = MemberRole {
+            directory: member.directory.clone(),
+            listen: member.listen.clone(),
+            key_file: Some(key_file.clone()),
+            security: security.clone(),
+            time_to_live: None,
+        };
+        let member = roles::start_member(env, role).await?;
+        if !security.secure {
+            member.warn_if_exposed(context.output, "--secure");
+        }
+        running.members.push(member);
     }
     if arguments.single || arguments.role != NodeRole::Worker {
+        let audit_log = arguments.audit_log.as_deref();
         let role = CoordinatorRole {
             node: arguments.node_id,
             listen: arguments.listen.clone(),
             advertise: arguments.advertise.clone(),
             data_dir: data_dir(&arguments)?,
             key_file: key_file.clone(),
+            security: security.clone(),
             stores: stores.clone(),
+            audit_sink: audit_log
+                .map(|path| roles::audit_sink(path, context.output))
+                .transpose()?,
             alone: arguments.single,
             for_good: false,
         };
         let coordinator = roles::start_coordinator(env, role).await?;
         let coordinator = running.coordinator.insert(coordinator);
+        coordinator.warn_if_open(context.output);
         if let Some(options) = sql_options(&arguments) {
             running.sql = Some(roles::start_sql(env, options, coordinator).await?);
         }
@@ -120,9 +147,11 @@ async fn start(
             slots: arguments.slots,
             coordinators,
             key_file,
+            security,
             stores,
             work_dir: work_dir(&arguments),
             pg_tools: arguments.pg_tools.clone(),
+            member_net: None,
         };
         running.worker = Some(roles::start_worker(env, role).await?);
     }
@@ -130,15 +159,6 @@ async fn start(
         register(running, &arguments).await?;
     }
     Ok(())
-}
-
-async fn start_member(env: &Env, member: &MvccMember) -> Result<RunningMember, Fault> {
-    let role = MemberRole {
-        directory: member.directory.clone(),
-        listen: member.listen.clone(),
-        time_to_live: None,
-    };
-    roles::start_member(env, role).await
 }
 
 /// How SQL is spoken, if it is.

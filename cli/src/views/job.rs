@@ -81,6 +81,7 @@ impl JobView {
             ("damaged", self.damaged_text()),
             ("retried", self.job.execution_errors.join("; ")),
             ("waiting", self.waiting_text()),
+            ("owner", self.job.owner.clone()),
             ("created", self.job.created.clone()),
             ("started", self.job.started.clone()),
             ("finished", self.job.finished.clone()),

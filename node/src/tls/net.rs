@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::authority::NODE_HOST;
-use super::errors::{explain, is_not_tls, tls_error};
+use super::errors::{explain, is_foreign, is_not_tls, tls_error};
 use super::socket::{Condition, GuardedSocket, OpenSocket};
 use super::{Tls, settings};
 
@@ -27,11 +27,41 @@ const ROUND_TRIPS: u32 = 2;
 pub(super) struct TlsNet {
     tls: Tls,
     plaintext: PlaintextPolicy,
+    /// Whether a server of another cluster counts as one without TLS.
+    is_lenient: bool,
+    fallbacks: LogLimit,
+    /// The ALPN name of what its listeners serve, if that is not gRPC.
+    protocol: Option<&'static [u8]>,
 }
 
 impl TlsNet {
     pub(super) fn new(tls: Tls, plaintext: PlaintextPolicy) -> Self {
-        Self { tls, plaintext }
+        Self {
+            tls,
+            plaintext,
+            is_lenient: false,
+            fallbacks: LogLimit::default(),
+            protocol: None,
+        }
+    }
+
+    pub(super) fn serving(tls: Tls, protocol: &'static [u8]) -> Self {
+        Self {
+            protocol: Some(protocol),
+            ..Self::new(tls, PlaintextPolicy::refused())
+        }
+    }
+
+    pub(super) fn lenient(tls: Tls) -> Self {
+        Self {
+            is_lenient: true,
+            ..Self::new(tls, PlaintextPolicy::allowed())
+        }
+    }
+
+    /// Whether to connect again without TLS after this failure.
+    fn falls_back(&self, error: &rustls::Error) -> bool {
+        self.plaintext.is_allowed() && (is_not_tls(error) || self.is_lenient && is_foreign(error))
     }
 
     async fn handshake(&self, socket: Box<dyn Socket>, address: &str) -> io::Result<OpenSocket> {
@@ -72,7 +102,11 @@ impl Net for TlsNet {
             Err(error) => error,
         };
         match tls_error(&error) {
-            Some(error) if is_not_tls(error) && self.plaintext.is_allowed() => {
+            Some(error) if self.falls_back(error) => {
+                if let Some(times) = self.fallbacks.count(self.tls.0.env.clock.monotonic()) {
+                    let reason = explain(error, address, &self.tls.0.options).message;
+                    tracing::info!(reason, times, "continuing without TLS");
+                }
                 let socket = net.connect_within(address, round_trip).await?.socket;
                 let open = OpenSocket::new(socket, Condition::Allowed(self.plaintext.clone()));
                 Ok(Connection::new(Box::new(GuardedSocket::Open(open)), peer))
@@ -91,6 +125,7 @@ impl Net for TlsNet {
             inner: self.tls.0.env.net.listen(address).await?,
             tls: self.tls.clone(),
             failures: Arc::default(),
+            protocol: self.protocol,
         }))
     }
 }
@@ -100,6 +135,7 @@ struct TlsListener {
     inner: Box<dyn Listener>,
     tls: Tls,
     failures: Arc<LogLimit>,
+    protocol: Option<&'static [u8]>,
 }
 
 #[async_trait]
@@ -116,15 +152,15 @@ impl Listener for TlsListener {
         let mut connection = self.inner.accept().await?;
         let (tls, failures) = (self.tls.clone(), Arc::clone(&self.failures));
         let (socket, peer) = (connection.socket, connection.peer.clone());
-        let identity = connection.identity.clone();
+        let (identity, protocol) = (connection.identity.clone(), self.protocol);
         connection.socket = Box::new(GuardedSocket::Opening(Box::pin(async move {
-            let opening = open(&tls, socket, &identity);
+            let opening = open(&tls, socket, &identity, protocol);
             let opened = tokio::time::timeout(HANDSHAKE_TIMEOUT, opening).await?;
             if let Some(error) = opened.as_ref().err().and_then(tls_error)
                 && let Some(times) = failures.count(tls.0.env.clock.monotonic())
             {
                 let fault = explain(error, &peer, &tls.0.options);
-                tracing::warn!(%fault, hint = fault.hint, times, "a TLS handshake failed");
+                tracing::warn!(%fault, times, "a TLS handshake failed");
             }
             opened
         })));
@@ -137,6 +173,7 @@ async fn open(
     tls: &Tls,
     mut socket: Box<dyn Socket>,
     identity: &PeerIdentity,
+    protocol: Option<&[u8]>,
 ) -> io::Result<OpenSocket> {
     let first = socket.read_u8().await?;
     if first != HANDSHAKE_RECORD {
@@ -144,7 +181,10 @@ async fn open(
         return Ok(OpenSocket::new(socket, Condition::None).after(first));
     }
     let (settings, generation) = tls.settings();
-    let config = settings.server.clone().ok_or(io::ErrorKind::Unsupported)?;
+    let mut config = settings.server.clone().ok_or(io::ErrorKind::Unsupported)?;
+    if let Some(protocol) = protocol {
+        Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
+    }
     let mut fed = Ok(0);
     let accepting = TlsAcceptor::from(config).accept_with(socket, |connection| {
         fed = connection.read_tls(&mut [first].as_slice());

@@ -2,7 +2,9 @@
 //!
 //! Whatever is asked for at a token and not found there is remembered, so that an error can say what was expected, and which word was probably meant.
 
+mod access;
 mod backups;
+mod expressions;
 mod jobs;
 mod lists;
 mod objects;
@@ -66,6 +68,8 @@ pub(super) struct Parser<'a> {
     /// What was asked for at this token, in capitals.
     expected: Vec<String>,
     depth: usize,
+    /// The longest chain of operators among the operands of the expression being parsed.
+    longest_chain: usize,
 }
 
 /// The result of parsing a part of a statement.
@@ -79,6 +83,7 @@ impl<'a> Parser<'a> {
             at: 0,
             expected: Vec::new(),
             depth: 0,
+            longest_chain: 0,
         })
     }
 
@@ -104,6 +109,12 @@ impl<'a> Parser<'a> {
                 () if parser.word("CHECK") => parser.check(),
                 () if parser.word("COMPACT") => parser.compact(),
                 () if parser.word("EXECUTE") => parser.execute_schedules(),
+                () if parser.word("GRANT") => parser.grant("TO").map(Statement::Grant),
+                () if parser.word("REVOKE") => parser.grant("FROM").map(Statement::Revoke),
+                () if parser.word("ALLOW") => parser.allowed_store().map(Statement::AllowStore),
+                () if parser.word("DISALLOW") => {
+                    parser.allowed_store().map(Statement::DisallowStore)
+                }
                 () => match parser.session_statement()? {
                     Some(statement) => Ok(statement),
                     None if parser.starts_query() => parser.query().map(Statement::Query),

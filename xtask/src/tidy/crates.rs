@@ -79,7 +79,7 @@ const MAY: [(&str, &[&str]); 27] = [
     ),
     ("sim", &["*"]),
     ("tests", &["*"]),
-    ("sql", &["client", "env", "proto", "types"]),
+    ("sql", &["client", "env", "node", "proto", "types"]),
     ("metrics", &["client", "env", "types"]),
     ("console", &["client", "types"]),
 ];

@@ -1,11 +1,10 @@
-//! SELECT, VALUES and expressions.
+//! SELECT and VALUES.
 
 use super::{ParseResult, Parser};
 use crate::error::SqlError;
 use crate::syntax::ast::Statement;
 use crate::syntax::expression::{
-    BinaryOperator, Call, Case, ColumnName, Expr, FromClause, Order, Query, RowSource, Select,
-    SelectItem, TypeName, UnaryOperator,
+    ColumnName, Expr, FromClause, Order, Query, RowSource, Select, SelectItem,
 };
 use crate::syntax::token::TokenKind;
 
@@ -201,199 +200,6 @@ impl Parser<'_> {
         })
     }
 
-    /// An expression.
-    pub(super) fn expr(&mut self) -> ParseResult<Expr> {
-        self.nested(|parser| {
-            let mut left = parser.conjunction()?;
-            while parser.word("OR") {
-                let right = parser.conjunction()?;
-                left = binary(BinaryOperator::Or, left, right);
-            }
-            Ok(left)
-        })
-    }
-
-    fn conjunction(&mut self) -> ParseResult<Expr> {
-        let mut left = self.negation()?;
-        while self.word("AND") {
-            let right = self.negation()?;
-            left = binary(BinaryOperator::And, left, right);
-        }
-        Ok(left)
-    }
-
-    fn negation(&mut self) -> ParseResult<Expr> {
-        if self.word("NOT") {
-            let operand = self.nested(Self::negation)?;
-            return Ok(Expr::Unary(UnaryOperator::Not, Box::new(operand)));
-        }
-        self.comparison()
-    }
-
-    fn comparison(&mut self) -> ParseResult<Expr> {
-        let left = self.operand()?;
-        const SYMBOLS: [(&str, BinaryOperator); 7] = [
-            ("=", BinaryOperator::Equal),
-            ("<>", BinaryOperator::Unequal),
-            ("!=", BinaryOperator::Unequal),
-            ("<=", BinaryOperator::LessOrEqual),
-            (">=", BinaryOperator::GreaterOrEqual),
-            ("<", BinaryOperator::Less),
-            (">", BinaryOperator::Greater),
-        ];
-        for (symbol, operator) in SYMBOLS {
-            if self.symbol(symbol) {
-                let right = self.operand()?;
-                return Ok(binary(operator, left, right));
-            }
-        }
-        if self.word("IS") {
-            let is_negated = self.word("NOT");
-            self.expect("NULL")?;
-            return Ok(Expr::IsNull {
-                operand: Box::new(left),
-                is_negated,
-            });
-        }
-        let is_negated = self.word("NOT");
-        if self.word("IN") {
-            self.expect_symbol("(")?;
-            if matches!(self.peek(), TokenKind::Word(word) if word == "select" || word == "with") {
-                return Err(self.point(SqlError::unsupported("a query in IN: list the values")));
-            }
-            let list = self.list(Self::expr)?;
-            self.expect_symbol(")")?;
-            return Ok(Expr::In {
-                operand: Box::new(left),
-                list,
-                is_negated,
-            });
-        }
-        if self.word("LIKE") {
-            let operator = if is_negated {
-                BinaryOperator::NotLike
-            } else {
-                BinaryOperator::Like
-            };
-            return Ok(binary(operator, left, self.operand()?));
-        }
-        if self.word("ILIKE") {
-            let operator = if is_negated {
-                BinaryOperator::NotIlike
-            } else {
-                BinaryOperator::Ilike
-            };
-            return Ok(binary(operator, left, self.operand()?));
-        }
-        if self.word("BETWEEN") {
-            let low = self.operand()?;
-            self.expect("AND")?;
-            let high = self.operand()?;
-            let above = binary(BinaryOperator::GreaterOrEqual, left.clone(), low);
-            let below = binary(BinaryOperator::LessOrEqual, left, high);
-            let between = binary(BinaryOperator::And, above, below);
-            return Ok(match is_negated {
-                true => Expr::Unary(UnaryOperator::Not, Box::new(between)),
-                false => between,
-            });
-        }
-        match is_negated {
-            true => Err(self.unexpected()),
-            false => Ok(left),
-        }
-    }
-
-    /// An expression without comparisons and AND, OR, NOT outside of parentheses.
-    pub(super) fn operand(&mut self) -> ParseResult<Expr> {
-        let mut left = self.product()?;
-        loop {
-            let operator = if self.symbol("+") {
-                BinaryOperator::Plus
-            } else if self.symbol("-") {
-                BinaryOperator::Minus
-            } else if self.symbol("||") {
-                BinaryOperator::Concat
-            } else if self.symbol("->>") {
-                BinaryOperator::PartAsText
-            } else if self.symbol("->") {
-                BinaryOperator::Part
-            } else {
-                return Ok(left);
-            };
-            left = binary(operator, left, self.product()?);
-        }
-    }
-
-    fn product(&mut self) -> ParseResult<Expr> {
-        let mut left = self.signed()?;
-        loop {
-            let operator = if self.symbol("*") {
-                BinaryOperator::Times
-            } else if self.symbol("/") {
-                BinaryOperator::Divide
-            } else if self.symbol("%") {
-                BinaryOperator::Modulo
-            } else {
-                return Ok(left);
-            };
-            left = binary(operator, left, self.signed()?);
-        }
-    }
-
-    fn signed(&mut self) -> ParseResult<Expr> {
-        if self.symbol("-") {
-            let operand = self.nested(Self::signed)?;
-            return Ok(Expr::Unary(UnaryOperator::Minus, Box::new(operand)));
-        }
-        self.symbol("+");
-        let mut expr = self.primary()?;
-        loop {
-            if self.symbol("::") {
-                let name = self.type_name()?;
-                expr = Expr::Cast(Box::new(expr), name);
-            } else if self.peek_is(0, "AT") && self.peek_is(1, "TIME") {
-                self.expect("AT TIME ZONE")?;
-                let zone = self.primary()?;
-                expr = Expr::Call(Call {
-                    function: "timezone".to_owned(),
-                    arguments: vec![zone, expr],
-                    is_of_rows: false,
-                    is_distinct: false,
-                });
-            } else {
-                return Ok(expr);
-            }
-        }
-    }
-
-    /// What follows CASE.
-    fn case(&mut self) -> ParseResult<Expr> {
-        let operand = match self.peek_is(0, "WHEN") {
-            true => None,
-            false => Some(self.expr()?),
-        };
-        self.expect("WHEN")?;
-        let mut branches = Vec::new();
-        loop {
-            let when = self.expr()?;
-            self.expect("THEN")?;
-            branches.push((when, self.expr()?));
-            if !self.word("WHEN") {
-                break;
-            }
-        }
-        let otherwise = match self.word("ELSE") {
-            true => Some(self.expr()?),
-            false => None,
-        };
-        self.expect("END")?;
-        Ok(Expr::Case(Box::new(Case {
-            operand,
-            branches,
-            otherwise,
-        })))
-    }
-
     /// `unnest(ARRAY[1, 2])`: rows of one column. Arrays stand nowhere else.
     fn unnest(&mut self) -> ParseResult<Option<Query>> {
         let is_one = self.peek_is(0, "UNNEST")
@@ -416,118 +222,6 @@ impl Parser<'_> {
         self.expect_symbol(")")?;
         let rows = values.into_iter().map(|value| vec![value]);
         Ok(Some(Query::Values(rows.collect())))
-    }
-
-    fn type_name(&mut self) -> ParseResult<TypeName> {
-        let start = self.at;
-        let name = self.name("a type")?;
-        if name == "timestamp" && self.word("WITH") {
-            self.expect("TIME ZONE")?;
-        }
-        let known = TypeName::ALL
-            .into_iter()
-            .find(|(_, names)| names.contains(&name.as_str()));
-        match known {
-            Some((known, _)) => Ok(known),
-            None => Err(self.point_at(
-                SqlError::new(
-                    crate::error::state::UNDEFINED_OBJECT,
-                    format!("type \"{name}\" does not exist"),
-                ),
-                start,
-            )),
-        }
-    }
-
-    fn primary(&mut self) -> ParseResult<Expr> {
-        let expr = match self.peek() {
-            TokenKind::Text(text) => Expr::Text(text.clone()),
-            TokenKind::Number(number) => Expr::Number(number.clone()),
-            TokenKind::Placeholder(number) => Expr::Placeholder(*number),
-            TokenKind::Symbol("(") => {
-                self.advance();
-                let expr = self.expr()?;
-                self.expect_symbol(")")?;
-                return Ok(expr);
-            }
-            TokenKind::Word(word) => match word.as_str() {
-                "null" => Expr::Null,
-                "true" => Expr::Bool(true),
-                "false" => Expr::Bool(false),
-                "case" => {
-                    self.advance();
-                    return self.nested(Self::case);
-                }
-                "interval" => match &self.token(1).kind {
-                    TokenKind::Text(text) => {
-                        let text = text.clone();
-                        self.advance();
-                        Expr::Interval(text)
-                    }
-                    _ => return self.column_or_call(),
-                },
-                _ => return self.column_or_call(),
-            },
-            TokenKind::Name(_) => return self.column_or_call(),
-            _ => {
-                self.expecting("an expression");
-                return Err(self.unexpected());
-            }
-        };
-        self.advance();
-        Ok(expr)
-    }
-
-    fn column_or_call(&mut self) -> ParseResult<Expr> {
-        let is_quoted = matches!(self.peek(), TokenKind::Name(_));
-        let name = self.name("an expression")?;
-        if !is_quoted && self.symbol("(") {
-            return self.call(name);
-        }
-        if self.symbol(".") {
-            let inner = self.name("a column")?;
-            if self.symbol("(") {
-                // `pg_catalog.version()`
-                return self.call(inner);
-            }
-            return Ok(Expr::Column(ColumnName {
-                table: Some(name),
-                name: inner,
-            }));
-        }
-        // These take no parentheses.
-        let is_function = [
-            "current_timestamp",
-            "current_user",
-            "session_user",
-            "current_catalog",
-        ];
-        if !is_quoted && is_function.contains(&name.as_str()) {
-            return Ok(Expr::Call(Call {
-                function: name,
-                arguments: Vec::new(),
-                is_of_rows: false,
-                is_distinct: false,
-            }));
-        }
-        Ok(Expr::Column(ColumnName { table: None, name }))
-    }
-
-    fn call(&mut self, function: String) -> ParseResult<Expr> {
-        let mut call = Call {
-            function,
-            arguments: Vec::new(),
-            is_of_rows: false,
-            is_distinct: false,
-        };
-        if self.symbol("*") {
-            call.is_of_rows = true;
-        } else if !matches!(self.peek(), TokenKind::Symbol(")")) {
-            call.is_distinct = self.word("DISTINCT");
-            call.arguments = self.list(Self::expr)?;
-        }
-        self.expect_symbol(")")?;
-        Ok(Expr::Call(call))
     }
 }
 
@@ -557,10 +251,6 @@ fn named(values: Query, name: Option<String>) -> Query {
     }))
 }
 
-fn binary(operator: BinaryOperator, left: Expr, right: Expr) -> Expr {
-    Expr::Binary(operator, Box::new(left), Box::new(right))
-}
-
 /// Whether a statement can stand where rows are read from: it must only look.
 fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
     let looks = matches!(
@@ -583,6 +273,10 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
             | Statement::ShowCoordinators
             | Statement::ShowClusterSettings(_)
             | Statement::ShowUsers
+            | Statement::ShowGrants { .. }
+            | Statement::ShowTokens
+            | Statement::ShowAllowedStores
+            | Statement::ShowAuditLog { .. }
     );
     (!looks).then(|| SqlError::syntax("rows are read from a SHOW statement, and this is none"))
 }
