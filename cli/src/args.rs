@@ -38,8 +38,7 @@ pub(crate) use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
 pub(crate) use member::{MemberAddress, ONLY_MEMBER, RawAddress};
 pub(crate) use node::{
     BenchCommand, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand,
-    MvccCommand, MvccMember, NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs,
-    WorkerCommand,
+    MvccCommand, NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs, WorkerCommand,
 };
 pub(crate) use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
 pub(crate) use store::StoreArgs;

@@ -8,10 +8,10 @@ use holdfast_env::{Env, PlaintextPolicy, decode_text, is_loopback};
 use holdfast_node::{Tls, TlsOptions, authority_of};
 use holdfast_types::{ErrorCode, Fault, Secret};
 
-use crate::args::{CredentialArgs, read_file};
+use crate::args::CredentialArgs;
 use crate::profile::Profile;
 use crate::roles::read_key;
-use crate::text_file::read_line;
+use crate::text_file::{read_file, read_line};
 
 /// How a command reaches the cluster.
 #[derive(Debug, Clone)]
