@@ -63,7 +63,7 @@ Start with:
 
 pub(super) const EXIT_CODES: &str = "\
 Exit codes: 0 done; 1 the job or command failed; 2 bad usage; 3 not found; 4 not in the present state, or against the rules; \
-5 unreachable, or the outcome is unknown; 6 corrupted data; 7 storage full; 8 the job succeeded, but something is missing, or `health` found something; 130 interrupted while waiting (the job goes on).";
+5 unreachable, or the outcome is unknown; 6 corrupted data; 7 storage full; 8 the job succeeded, but something is missing, or `health` found something; 9 not logged in, or not allowed; 130 interrupted while waiting (the job goes on).";
 
 pub(super) const BACKUP: &str = "\
 Examples:

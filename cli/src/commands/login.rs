@@ -73,6 +73,17 @@ pub(super) async fn login(context: &Context, arguments: LoginArgs) -> Result<Exi
         authority,
     };
     profile.write(env, &path).await?;
+    for name in [
+        "HOLDFAST_TOKEN",
+        "HOLDFAST_TOKEN_FILE",
+        "HOLDFAST_USER",
+        "HOLDFAST_CERTS_DIR",
+        "HOLDFAST_KEY_FILE",
+    ] {
+        if std::env::var_os(name).is_some_and(|value| !value.is_empty()) {
+            (context.output).warning(&format!("{name} wins over this login: unset it"));
+        }
+    }
     let Profile { user, expires, .. } = &profile;
     let view = json!({ "user": user, "expires": expires, "profile": path });
     (context.output).result(&view, || format!("logged in as {user} until {expires}"));

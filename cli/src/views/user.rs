@@ -1,4 +1,4 @@
-//! Users of the SQL port.
+//! Users.
 
 use holdfast_client::v1;
 use serde::Serialize;
