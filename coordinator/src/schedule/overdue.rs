@@ -101,6 +101,7 @@ mod tests {
             created_at: at("01T08:00"),
             keys_version: 0,
             former_keys: Vec::new(),
+            owner: holdfast_ledger::Principal::Anonymous,
         }
     }
 

@@ -395,12 +395,13 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
         let faults = futures::future::join_all(guesses).await;
         assert_eq!(faults[0], faults[1], "nothing shows who exists");
         scene.set("require_authentication", 1).await;
-        let before = scene.handle.propose_latency().count;
+        let proposals = async || api.cluster_status().await.expect("a status").proposals;
+        let before = proposals().await;
         for _ in 0..1000 {
             assert_eq!(code(anonymous(api).await), STRANGER);
         }
         let attempts = audit(api, "Authenticate").await;
-        assert!(scene.handle.propose_latency().count < before + 10);
+        assert!(proposals().await < before + 10);
         assert_eq!(attempts.iter().map(|it| it.count).sum::<u64>(), 1002);
         assert!(attempts.iter().any(|it| it.user == "ann"), "{attempts:?}");
 
