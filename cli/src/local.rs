@@ -61,6 +61,11 @@ impl Nodes {
         slots: u32,
         pg_tools: Option<String>,
     ) -> Result<Self, Fault> {
+        // The user owns this process, and can reach every address without it.
+        let env = &Env {
+            addresses: holdfast_env::AddressPolicy::refusing([]),
+            ..env.clone()
+        };
         let key_file = directory.path(KEY_FILE);
         roles::make_key(env, &key_file).await?;
         let coordinator = roles::start_coordinator(

@@ -11,7 +11,9 @@ mod object_lock;
 mod s3;
 
 use holdfast_env::{Clock, Env};
+use holdfast_http::{CONNECT_TIMEOUT, GuardedConnector, READ_TIMEOUT};
 use holdfast_types::{ErrorCode, Fault};
+use object_store::client::{HttpClient, HttpConnector};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{BackoffConfig, Certificate, ClientOptions, ObjectStore, RetryConfig};
@@ -22,13 +24,6 @@ use crate::options::StoreOptions;
 use crate::uri::parameters::{Parameters, invalid, name};
 use crate::uri::{CollectionUri, Scheme};
 
-/// The longest that making a connection may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest that a connection may stand still. There is no limit for a whole request: a large object over a slow line takes its time, and has a
-/// deadline of its own.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// Connections that nobody uses are kept for so long.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a client sends a request again by itself. Calls are repeated on top of that, and jobs on top of these.
 const RETRIES: usize = 3;
 /// The longest that it does so.
@@ -43,6 +38,8 @@ const IMPLICIT: &str = "implicit";
 #[derive(Debug, Clone)]
 pub(crate) struct ClientContext {
     pub(crate) clock: Arc<dyn Clock>,
+    /// Every client uses it, except those that fetch the process's own credentials.
+    connector: GuardedConnector,
     options: StoreOptions,
 }
 
@@ -50,6 +47,7 @@ impl ClientContext {
     pub(crate) fn new(env: &Env, options: &StoreOptions) -> Self {
         Self {
             clock: Arc::clone(&env.clock),
+            connector: GuardedConnector::new(env, options.certificates.clone()),
             options: options.clone(),
         }
     }
@@ -63,7 +61,6 @@ impl ClientContext {
             .with_timeout_disabled()
             .with_connect_timeout(CONNECT_TIMEOUT)
             .with_read_timeout(READ_TIMEOUT)
-            .with_pool_idle_timeout(IDLE_TIMEOUT)
             .with_allow_http(endpoint.is_some_and(is_plain));
         if let Some(pem) = &self.options.certificates {
             let found = Certificate::from_pem_bundle(pem);
@@ -79,6 +76,12 @@ impl ClientContext {
             }
         }
         Ok(options)
+    }
+
+    /// A client for the requests that `object_store` does not make itself.
+    fn http(&self, uri: &CollectionUri, endpoint: Option<&str>) -> Result<HttpClient, Fault> {
+        let client = self.connector.connect(&self.client(endpoint)?);
+        client.map_err(|error| refused(uri, &error))
     }
 
     /// Whether credentials may come from the process's environment.
@@ -109,6 +112,14 @@ impl ClientContext {
 /// Whether an endpoint is without TLS.
 fn is_plain(endpoint: &str) -> bool {
     endpoint.starts_with("http://")
+}
+
+/// Refuses a value that would end the host name that it is part of, and so choose another host.
+fn check_host_part(name: &str, value: &str) -> Result<(), Fault> {
+    match value.contains(['/', '\\', '?', '#', '@']) {
+        true => Err(invalid(format!("{name} must not contain / \\ ? # or @"))),
+        false => Ok(()),
+    }
 }
 
 fn retry() -> RetryConfig {

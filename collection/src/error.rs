@@ -12,6 +12,9 @@ pub(crate) const REMOVING: &str = "removing";
 /// What a store's error means. `action` says what was being done: `writing`, `reading`, `listing`, `removing`.
 pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
     let at = |code, what: &str| Fault::new(code, format!("{action} {place}: {what}"));
+    if let Some(fault) = holdfast_http::policy_error(error) {
+        return fault.context(format!("{action} {place}"));
+    }
     if let Some(response) = ErrorResponse::of(error)
         && let Some(meaning) = response.meaning()
     {

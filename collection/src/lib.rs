@@ -11,6 +11,7 @@
 mod backup_id;
 mod claim;
 mod cloud;
+mod confined;
 mod deadline;
 mod entries;
 mod error;

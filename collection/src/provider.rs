@@ -1,6 +1,6 @@
 //! Opening stores: the real ones here, the simulator's elsewhere.
 
-use holdfast_env::{Disk, Env};
+use holdfast_env::{Disk, Env, PathUse};
 use holdfast_types::{ErrorCode, Fault};
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
@@ -11,6 +11,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::cloud;
+use crate::confined::ConfinedStore;
 use crate::limited::{LimitedStore, Limits};
 use crate::options::StoreOptions;
 use crate::uri::{CollectionUri, Scheme};
@@ -62,7 +63,7 @@ pub trait StoreProvider: Debug + Send + Sync {
 
 /// The stores of the real world. Stores in memory live as long as this value; clients of clouds are kept, with their connections and sessions.
 pub struct SystemStores {
-    disk: Arc<dyn Disk>,
+    env: Env,
     options: StoreOptions,
     clouds: cloud::ClientContext,
     limits: Limits,
@@ -92,7 +93,7 @@ impl SystemStores {
     #[must_use]
     pub fn with_options(env: &Env, options: StoreOptions) -> Self {
         Self {
-            disk: Arc::clone(&env.disk),
+            env: env.clone(),
             clouds: cloud::ClientContext::new(env, &options),
             limits: Limits::new(Arc::clone(&env.clock), &options.limits),
             options,
@@ -101,12 +102,13 @@ impl SystemStores {
         }
     }
 
-    /// The directory of a collection that is one.
+    /// The directory of a collection that is one, if the path policy allows it.
     fn directory(&self, uri: &CollectionUri) -> Result<Option<String>, Fault> {
         match (uri.scheme(), &self.options.external_io_dir) {
-            (Scheme::File, _) => Ok(Some(uri.place().to_owned())),
+            (Scheme::File, _) => self.allowed(uri.place()).map(Some),
             (Scheme::NodeLocal, Some(root)) => {
-                Ok(Some(format!("{}/{}", root.trim_end_matches('/'), uri.place())))
+                let path = format!("{}/{}", root.trim_end_matches('/'), uri.place());
+                self.allowed(&path).map(Some)
             }
             (Scheme::NodeLocal, None) => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
@@ -117,16 +119,20 @@ impl SystemStores {
         }
     }
 
+    fn allowed(&self, path: &str) -> Result<String, Fault> {
+        (self.env.paths).check(&*self.env.disk, path, PathUse::Collection)
+    }
+
     fn open_directory(&self, path: &str) -> Result<Arc<dyn ObjectStore>, Fault> {
-        self.disk
+        self.env
+            .disk
             .create_shared_dir_all(path)
             .map_err(|error| Self::fault("opening collection", path, error))?;
         let store = LocalFileSystem::new_with_prefix(path)
             .map_err(|error| crate::error::fault("opening collection", path, &error))?;
         // Staged beside its name, synced, linked: a half-written object is never seen. Emptied directories go too.
-        Ok(Arc::new(
-            store.with_fsync(true).with_automatic_cleanup(true),
-        ))
+        let store = store.with_fsync(true).with_automatic_cleanup(true);
+        Ok(Arc::new(ConfinedStore::new(store, path, &self.env)))
     }
 
     /// A client, the same for the same URI: it has connections, sessions and certificates that are worth keeping.
@@ -172,7 +178,7 @@ impl StoreProvider for SystemStores {
 
     fn exists(&self, uri: &CollectionUri) -> Result<bool, Fault> {
         if let Some(path) = self.directory(uri)? {
-            let found = self.disk.exists(&path);
+            let found = self.env.disk.exists(&path);
             return found.map_err(|error| Self::fault("opening collection", &path, error));
         }
         if uri.scheme().is_cloud() {
@@ -188,7 +194,7 @@ impl StoreProvider for SystemStores {
         };
         let path = format!("{directory}/{key}");
         // A rename onto itself changes nothing, and syncs the directory. The content was synced before it got its name.
-        match self.disk.rename(&path, &path) {
+        match self.env.disk.rename(&path, &path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Fault::new(
                 ErrorCode::Unavailable,
                 format!("object {key} vanished while it was compared"),
@@ -206,15 +212,16 @@ impl StoreProvider for SystemStores {
         let Some(root) = self.directory(uri)? else {
             return Ok(0);
         };
-        let directory = format!("{root}/{directory}");
-        let names = match self.disk.list(&directory) {
+        let directory = self.allowed(&format!("{root}/{directory}"))?;
+        let names = match self.env.disk.list(&directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
             other => other.map_err(|error| Self::fault("listing", &directory, error))?,
         };
         let mut removed = 0;
         for name in names.iter().filter(|name| is_draft(name, prefix)) {
             let path = format!("{directory}/{name}");
-            self.disk
+            self.env
+                .disk
                 .remove(&path)
                 .map_err(|error| Self::fault("removing", &path, error))?;
             removed += 1;

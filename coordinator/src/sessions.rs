@@ -105,9 +105,10 @@ impl Sessions {
         let open = std::mem::take(&mut self.lock().open);
         for session in open.into_values() {
             // A full outbox is no loss: the end of the stream says the same.
-            let _ = session
-                .outbox
-                .try_send(Ok(v1::LeaderMessage { body: Some(last()) }));
+            let _ = session.outbox.try_send(Ok(v1::LeaderMessage {
+                body: Some(last()),
+                ..Default::default()
+            }));
             session.closed.cancel();
         }
     }
@@ -144,7 +145,10 @@ impl Sessions {
             .get(worker)
             .filter(|open| open.incarnation == incarnation)?;
         let id = session.id;
-        let message = v1::LeaderMessage { body: Some(body) };
+        let message = v1::LeaderMessage {
+            body: Some(body),
+            ..Default::default()
+        };
         match session.outbox.try_send(Ok(message)) {
             Ok(()) => Some(id),
             Err(error) => {

@@ -38,6 +38,13 @@ pub trait Disk: Debug + Send + Sync {
     /// Whether there is a file or directory.
     fn exists(&self, path: &str) -> io::Result<bool>;
 
+    /// Returns the absolute path without symbolic links and `..`. Its last components need not
+    /// exist, but a dangling link is an error. Only the real disk supports this.
+    fn resolve(&self, path: &str) -> io::Result<String> {
+        let _ = path;
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Makes a directory and its parents.
     fn create_dir_all(&self, path: &str) -> io::Result<()>;
 

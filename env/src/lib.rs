@@ -6,24 +6,28 @@
 
 #![warn(missing_debug_implementations)]
 
+mod address_policy;
 mod clock;
 mod compute;
 mod disk;
 mod entropy;
 mod log_limit;
 mod net;
+mod path_policy;
 mod peer;
 mod real;
 #[cfg(feature = "redb")]
 mod redb_backend;
 mod text_file;
 
+pub use address_policy::{AddressPolicy, AddressRange};
 pub use clock::Clock;
 pub use compute::Compute;
 pub use disk::{BlockFile, Disk};
 pub use entropy::Entropy;
 pub use log_limit::LogLimit;
 pub use net::{Connection, Listener, Net, Socket};
+pub use path_policy::{PathPolicy, PathUse};
 pub use peer::{Identity, PeerIdentity, PlaintextPolicy};
 pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet};
 #[cfg(feature = "redb")]
@@ -45,6 +49,10 @@ pub struct Env {
     pub disk: Arc<dyn Disk>,
     /// Where blocking and CPU-heavy work runs.
     pub compute: Arc<dyn Compute>,
+    /// The addresses that the endpoints in requests may lead to.
+    pub addresses: AddressPolicy,
+    /// The local paths that requests may name.
+    pub paths: PathPolicy,
 }
 
 impl Env {
@@ -57,6 +65,8 @@ impl Env {
             net: Arc::new(SystemNet),
             disk: Arc::new(SystemDisk),
             compute: Arc::new(SystemCompute),
+            addresses: AddressPolicy::default(),
+            paths: PathPolicy::default(),
         }
     }
 

@@ -11,7 +11,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -182,6 +182,19 @@ fn sync_parent(path: &str) -> io::Result<()> {
     }
 }
 
+/// See [`Disk::resolve`]. `path` is absolute and has no trailing slash.
+fn resolve(path: &Path) -> io::Result<PathBuf> {
+    let exists = |ancestor: &&Path| fs::symlink_metadata(ancestor).is_ok();
+    let existing = path.ancestors().find(exists).unwrap_or(path);
+    let missing = path.strip_prefix(existing).map_err(io::Error::other)?;
+    if missing.iter().any(|name| name == "..") {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    let mut resolved = fs::canonicalize(existing)?;
+    resolved.extend(missing);
+    Ok(resolved)
+}
+
 impl Disk for SystemDisk {
     fn open(&self, path: &str) -> io::Result<Arc<dyn BlockFile>> {
         let is_new = !Path::new(path).exists();
@@ -207,6 +220,12 @@ impl Disk for SystemDisk {
 
     fn exists(&self, path: &str) -> io::Result<bool> {
         Path::new(path).try_exists()
+    }
+
+    fn resolve(&self, path: &str) -> io::Result<String> {
+        let path: PathBuf = std::path::absolute(path)?.components().collect();
+        let resolved = resolve(&path)?.into_os_string().into_string();
+        resolved.map_err(|_| io::ErrorKind::InvalidFilename.into())
     }
 
     fn create_dir_all(&self, path: &str) -> io::Result<()> {

@@ -77,6 +77,12 @@ async fn wraps_and_unwraps(token: &SoftToken) {
     let opened = service.open(&info, &ring(&own)).await.expect("opens");
     assert_eq!(opened.expose(), key.expose());
 
+    let confined = Env::system();
+    confined.paths.confine_while(|| true);
+    let refused = KeyService::new(confined).open(&info, &ring(&own)).await;
+    let fault = refused.expect_err("the library is not allowed");
+    assert!(fault.message.contains("is outside the files"), "{fault}");
+
     let file = token.configuration().with_file_name("pin");
     let disk = Env::system().disk;
     let path = file.to_str().expect("UTF-8");

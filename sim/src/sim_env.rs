@@ -31,6 +31,8 @@ pub(crate) fn env(
         net: Arc::new(SimNet::new(host)),
         disk,
         compute: Arc::new(SimCompute::new(lag.clone())),
+        addresses: holdfast_env::AddressPolicy::default(),
+        paths: holdfast_env::PathPolicy::default(),
     };
     let net = Arc::new(Traced {
         host: host.to_owned(),

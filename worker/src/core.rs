@@ -6,6 +6,7 @@ use holdfast_proto::Lease;
 use holdfast_source::SourceFactory;
 use holdfast_types::{Epoch, Fault, Incarnation, TaskId};
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -24,6 +25,8 @@ pub(crate) struct Core {
     pub(crate) config: WorkerConfig,
     pub(crate) incarnation: Incarnation,
     pub(crate) env: Env,
+    /// Whether the leader last reported that the cluster requires authentication.
+    pub(crate) confine_paths: Arc<AtomicBool>,
     pub(crate) sources: Arc<dyn SourceFactory>,
     pub(crate) stores: Arc<dyn StoreProvider>,
     /// Closed whenever no lease is surely alive.

@@ -7,6 +7,7 @@ use holdfast_source::SourceFactory;
 use holdfast_types::{ErrorCode, Fault, Incarnation};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
 
 use crate::agent::{Agent, Gate};
@@ -32,7 +33,11 @@ impl Worker {
         stores: Arc<dyn StoreProvider>,
     ) -> Result<WorkerHandle, Fault> {
         config.check()?;
+        let confine_paths = Arc::new(AtomicBool::new(false));
+        let reported = Arc::clone(&confine_paths);
+        (env.paths).confine_while(move || reported.load(Ordering::SeqCst));
         let core = Arc::new(Core {
+            confine_paths,
             incarnation: Incarnation(env.entropy.next_u64()),
             gate: Gate::new(Arc::clone(&env.clock)),
             slots: Arc::new(Semaphore::new(config.slots as usize)),

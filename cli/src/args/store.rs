@@ -2,7 +2,7 @@
 
 use clap::Args;
 use holdfast_collection::{StoreLimit, StoreOptions};
-use holdfast_env::{Env, without_mark};
+use holdfast_env::{AddressPolicy, AddressRange, Env, PathPolicy, without_mark};
 use holdfast_types::Fault;
 use std::sync::Arc;
 
@@ -14,6 +14,17 @@ pub(crate) struct StoreArgs {
     /// The directory below which nodelocal://self/ lies; the same file system for all processes
     #[arg(long, value_name = "DIR")]
     pub(crate) external_io_dir: Option<String>,
+    /// Another directory that may hold collections once authentication is required; may be repeated
+    #[arg(long, value_name = "DIR")]
+    pub(crate) external_io_allow_dir: Vec<String>,
+    /// A file, or a directory of files, that requests may name once authentication is required
+    /// (sslrootcert, sslkey, VAULT_CACERT and the like); may be repeated
+    #[arg(long, value_name = "FILE")]
+    pub(crate) external_io_allow_file: Vec<String>,
+    /// A link-local or cloud metadata address, or a range, that the endpoints of stores and key
+    /// management services may have; may be repeated
+    #[arg(long, value_name = "IP[/BITS]")]
+    pub(crate) external_io_allow_address: Vec<AddressRange>,
     /// Refuse AUTH=implicit: no URI uses the credentials of this process's environment or machine
     #[arg(long)]
     pub(crate) external_io_disable_implicit_credentials: bool,
@@ -29,6 +40,18 @@ pub(crate) struct StoreArgs {
 }
 
 impl StoreArgs {
+    /// Returns `env` with the addresses and paths that these flags allow. Call it once for each
+    /// role: a coordinator and a worker learn separately that authentication is required.
+    pub(crate) fn restrict(&self, env: &Env) -> Env {
+        let directories = (self.external_io_dir.iter()).chain(&self.external_io_allow_dir);
+        let files = self.external_io_allow_file.clone();
+        Env {
+            addresses: AddressPolicy::default().allowing(&self.external_io_allow_address),
+            paths: PathPolicy::new(directories.cloned().collect(), files),
+            ..env.clone()
+        }
+    }
+
     /// The same as stores take it.
     pub(crate) async fn options(&self, env: &Env) -> Result<StoreOptions, Fault> {
         let certificates: Option<Arc<[u8]>> = match self.store_ca.clone() {

@@ -99,7 +99,7 @@ async fn start(
             alone: arguments.single,
             for_good: false,
         };
-        let coordinator = roles::start_coordinator(env, role).await?;
+        let coordinator = roles::start_coordinator(&arguments.stores.restrict(env), role).await?;
         let coordinator = running.coordinator.insert(coordinator);
         if let Some(options) = sql_options(&arguments) {
             running.sql = Some(roles::start_sql(env, options, coordinator).await?);
@@ -124,7 +124,7 @@ async fn start(
             work_dir: work_dir(&arguments),
             pg_tools: arguments.pg_tools.clone(),
         };
-        running.worker = Some(roles::start_worker(env, role).await?);
+        running.worker = Some(roles::start_worker(&arguments.stores.restrict(env), role).await?);
     }
     if arguments.single {
         register(running, &arguments).await?;

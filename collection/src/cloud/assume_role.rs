@@ -2,14 +2,12 @@
 
 use async_trait::async_trait;
 use holdfast_env::Clock;
-use holdfast_types::{AssumeRoleResponse, AwsRole, ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{AssumeRoleResponse, AwsRole, Millis, Timestamp};
 use http::Method;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
-use object_store::client::{
-    HttpClient, HttpConnector, HttpRequest, HttpRequestBody, ReqwestConnector,
-};
-use object_store::{ClientOptions, CredentialProvider, Error, Result};
+use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
+use object_store::{CredentialProvider, Error, Result};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,24 +35,12 @@ pub(super) struct Sts {
 }
 
 impl Sts {
-    pub(super) fn new(
-        address: String,
-        region: &str,
-        options: &ClientOptions,
-    ) -> Result<Self, Fault> {
-        let client = ReqwestConnector::default()
-            .connect(options)
-            .map_err(|error| {
-                Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!("the token service cannot be used: {error}"),
-                )
-            })?;
-        Ok(Self {
+    pub(super) fn new(address: String, region: &str, client: HttpClient) -> Self {
+        Self {
             address,
             region: region.to_owned(),
             client,
-        })
+        }
     }
 
     async fn assume(&self, role: &AwsRole, with: &AwsCredential) -> Result<RoleSession> {
@@ -79,7 +65,15 @@ impl Sts {
         });
         let (status, body) = match answer.await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => return Err(failed(&error.to_string())),
+            Ok(Err(error)) => {
+                return Err(match holdfast_http::policy_error(&error) {
+                    Some(fault) => Error::Generic {
+                        store: STORE,
+                        source: fault.context("the token service").into(),
+                    },
+                    None => failed(&error.to_string()),
+                });
+            }
             Err(_) => return Err(failed(&format!("no answer within {} s", TIMEOUT.as_secs()))),
         };
         let text = String::from_utf8_lossy(&body);

@@ -2,11 +2,11 @@
 
 use holdfast_types::Fault;
 use object_store::azure::MicrosoftAzureBuilder;
-use object_store::client::{HttpConnector, ReqwestConnector};
+use std::sync::Arc;
 use url::Url;
 
 use super::azure_store::AzureStore;
-use super::{ClientContext, is_implicit, missing, refused, retry};
+use super::{ClientContext, check_host_part, is_implicit, missing, refused, retry};
 use crate::uri::CollectionUri;
 use crate::uri::parameters::{invalid, name};
 
@@ -95,12 +95,14 @@ impl<'a> AzureSettings<'a> {
 pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<AzureStore, Fault> {
     let settings = AzureSettings::read(uri)?;
     context.check_endpoint(settings.endpoint)?;
+    check_host_part(name::ACCOUNT, settings.account)?;
     let (_, suffix, authority) = settings.cloud;
     let endpoint = match settings.endpoint {
         Some(endpoint) => endpoint.to_owned(),
         None => format!("https://{}.{suffix}", settings.account),
     };
     let client = context.client(Some(&endpoint))?;
+    let http = context.http(uri, Some(&endpoint))?;
     let container = Url::parse(&endpoint).ok().and_then(|mut address| {
         let mut segments = address.path_segments_mut().ok()?;
         segments.pop_if_empty().push(uri.bucket());
@@ -119,7 +121,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Azure
         .with_account(settings.account)
         .with_container_name(uri.bucket())
         .with_authority_host(authority)
-        .with_client_options(client.clone())
+        .with_client_options(client)
         .with_endpoint(endpoint)
         .with_retry(retry());
     builder = match (settings.key, settings.client) {
@@ -127,7 +129,12 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Azure
         (None, Some((id, secret, tenant))) => {
             builder.with_client_secret_authorization(id, secret, tenant)
         }
-        (None, None) if settings.implicit => builder,
+        (None, None) if settings.implicit => {
+            // These may come from the metadata service, which the guard refuses.
+            let own = builder.clone().build();
+            let own = own.map_err(|error| refused(uri, &error))?;
+            builder.with_credentials(Arc::clone(own.credentials()))
+        }
         (None, None) => {
             return Err(missing(
                 uri,
@@ -135,9 +142,8 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Azure
             ));
         }
     };
+    let builder = builder.with_http_connector(context.connector.clone());
     let store = builder.build().map_err(|error| refused(uri, &error))?;
-    let http = ReqwestConnector::default().connect(&client);
-    let http = http.map_err(|error| refused(uri, &error))?;
     Ok(AzureStore::new(store, http, settings.account, container))
 }
 

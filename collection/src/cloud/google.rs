@@ -117,22 +117,31 @@ pub(super) fn open(
             }
         })
     };
-    let store = build()?
+    let guarded = || Ok::<_, Fault>(build()?.with_http_connector(context.connector.clone()));
+    // The process's own credentials may come from the metadata service, which the guard refuses.
+    let first = match settings.implicit {
+        true => build()?,
+        false => guarded()?,
+    };
+    let store = first
         .build()
         .map_err(|error| match error.to_string().contains(FEDERATED) {
             true => federated(),
             false => refused(uri, &error),
         })?;
-    if settings.roles.is_empty() {
+    if settings.roles.is_empty() && !settings.implicit {
         return Ok(store);
     }
-    let acting = ImpersonationProvider::new(
-        settings.roles.clone(),
-        Arc::clone(store.credentials()),
-        Arc::clone(&context.clock),
-        &context.client(None)?,
-    )?;
-    let builder = build()?.with_credentials(Arc::new(acting));
+    let mut credentials = Arc::clone(store.credentials());
+    if !settings.roles.is_empty() {
+        credentials = Arc::new(ImpersonationProvider::new(
+            settings.roles.clone(),
+            credentials,
+            Arc::clone(&context.clock),
+            context.http(uri, None)?,
+        ));
+    }
+    let builder = guarded()?.with_credentials(credentials);
     builder.build().map_err(|error| refused(uri, &error))
 }
 

@@ -2,14 +2,12 @@
 
 use async_trait::async_trait;
 use holdfast_env::Clock;
-use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{Millis, Timestamp};
 use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
-use object_store::client::{
-    HttpClient, HttpConnector, HttpRequest, HttpRequestBody, ReqwestConnector,
-};
+use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use object_store::gcp::{GcpCredential, GcpCredentialProvider};
-use object_store::{ClientOptions, CredentialProvider, Error, Result};
+use object_store::{CredentialProvider, Error, Result};
 use serde::Deserialize;
 use std::fmt;
 use std::sync::Arc;
@@ -49,23 +47,16 @@ impl ImpersonationProvider {
         chain: Vec<String>,
         base: GcpCredentialProvider,
         clock: Arc<dyn Clock>,
-        options: &ClientOptions,
-    ) -> Result<Self, Fault> {
-        let client = ReqwestConnector::default().connect(options);
-        let client = client.map_err(|error| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the credentials service cannot be used: {error}"),
-            )
-        })?;
-        Ok(Self {
+        client: HttpClient,
+    ) -> Self {
+        Self {
             service: SERVICE.to_owned(),
             chain,
             base,
             clock,
             client,
             held: Mutex::default(),
-        })
+        }
     }
 
     async fn fetch(&self) -> Result<(Arc<GcpCredential>, Timestamp)> {
@@ -172,7 +163,8 @@ impl CredentialProvider for ImpersonationProvider {
 mod tests {
     use super::*;
     use holdfast_env::Env;
-    use object_store::StaticCredentialProvider;
+    use object_store::client::{HttpConnector, ReqwestConnector};
+    use object_store::{ClientOptions, StaticCredentialProvider};
     use std::io::{Read, Write};
 
     /// Answers one request, and gives it back.
@@ -210,13 +202,14 @@ mod tests {
             bearer: "base".to_owned(),
         };
         let chain = vec!["lender@p".to_owned(), "target@p".to_owned()];
+        let options = ClientOptions::new().with_allow_http(true);
+        let client = ReqwestConnector::default().connect(&options);
         let mut acting = ImpersonationProvider::new(
             chain,
             Arc::new(StaticCredentialProvider::new(base)),
             Env::system().clock,
-            &ClientOptions::new().with_allow_http(true),
-        )
-        .expect("a client");
+            client.expect("a client"),
+        );
         acting.service = address;
         for _ in 0..2 {
             let found = acting.get_credential().await.expect("a token");

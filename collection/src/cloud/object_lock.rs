@@ -2,13 +2,13 @@
 
 use async_trait::async_trait;
 use holdfast_env::Clock;
+use holdfast_http::GuardedConnector;
 use holdfast_types::{Millis, Timestamp};
 use http::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use http::{HeaderMap, Method};
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
-    ReqwestConnector,
 };
 use object_store::{ClientOptions, Result};
 use std::sync::Arc;
@@ -35,6 +35,7 @@ impl ObjectLock {
 /// Makes clients that put retention onto every object that they write.
 #[derive(Debug)]
 pub(super) struct LockingConnector {
+    inner: GuardedConnector,
     lock: ObjectLock,
     credentials: AwsCredentialProvider,
     region: String,
@@ -43,12 +44,14 @@ pub(super) struct LockingConnector {
 
 impl LockingConnector {
     pub(super) fn new(
+        inner: GuardedConnector,
         lock: ObjectLock,
         credentials: AwsCredentialProvider,
         region: &str,
         clock: Arc<dyn Clock>,
     ) -> Self {
         Self {
+            inner,
             lock,
             credentials,
             region: region.to_owned(),
@@ -60,7 +63,7 @@ impl LockingConnector {
 impl HttpConnector for LockingConnector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient> {
         Ok(HttpClient::new(LockingService {
-            inner: ReqwestConnector::default().connect(options)?,
+            inner: self.inner.connect(options)?,
             lock: self.lock,
             credentials: Arc::clone(&self.credentials),
             region: self.region.clone(),

@@ -10,7 +10,7 @@ use url::Url;
 
 use super::assume_role::{AssumedRole, Sts};
 use super::object_lock::{LockingConnector, ObjectLock};
-use super::{ClientContext, is_implicit, is_plain, missing, refused, retry};
+use super::{ClientContext, check_host_part, is_implicit, is_plain, missing, refused, retry};
 use crate::uri::CollectionUri;
 use crate::uri::parameters::{Parameters, invalid, name};
 
@@ -179,6 +179,8 @@ fn lock(given: &Parameters) -> Result<Option<ObjectLock>, Fault> {
 pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<AmazonS3, Fault> {
     let settings = S3Settings::read(uri)?;
     context.check_endpoint(settings.endpoint.or(settings.sts))?;
+    check_host_part(name::REGION, settings.region)?;
+    check_host_part("the bucket's name", uri.bucket())?;
     let endpoint = settings.bucket_endpoint(uri.bucket())?;
     let is_plain_http = endpoint.as_deref().is_some_and(is_plain);
     let client = context.client(endpoint.as_deref())?;
@@ -188,6 +190,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Amazo
         .with_region(settings.region)
         .with_virtual_hosted_style_request(!settings.path_style)
         .with_client_options(client)
+        .with_http_connector(context.connector.clone())
         .with_retry(retry())
         // One by one: not every service and proxy knows deletes in bulk, and their refusals say less.
         .with_disable_bulk_delete(true)
@@ -213,6 +216,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Amazo
     }
     if let Some(lock) = settings.lock {
         let connector = LockingConnector::new(
+            context.connector.clone(),
             lock,
             credentials,
             settings.region,
@@ -252,8 +256,8 @@ fn credentials(
         Some(address) => address.to_owned(),
         None => amazon_sts(settings.region),
     };
-    let client = context.client(Some(&address))?;
-    let sts = Arc::new(Sts::new(address, settings.region, &client)?);
+    let client = context.http(uri, Some(&address))?;
+    let sts = Arc::new(Sts::new(address, settings.region, client));
     let mut credentials = base;
     for role in &settings.roles {
         credentials = Arc::new(AssumedRole::new(
@@ -355,6 +359,19 @@ mod tests {
             checksum("AWS_SKIP_CHECKSUM=false"),
             Some(Checksum::CRC64NVME)
         );
+    }
+
+    #[test]
+    fn a_region_or_bucket_cannot_choose_the_host() {
+        let context = ClientContext::new(&Env::system(), &StoreOptions::default());
+        for text in [
+            "s3://b?AUTH=implicit&AWS_REGION=other.example%2F",
+            "s3://b?AUTH=implicit&AWS_REGION=x%40other.example%23",
+            "s3://other.example%23?AUTH=implicit",
+        ] {
+            let fault = open(&uri(text), &context).expect_err(text);
+            assert!(fault.message.contains("must not contain"), "{fault}");
+        }
     }
 
     #[test]

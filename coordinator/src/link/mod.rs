@@ -9,7 +9,9 @@ use holdfast_proto::{MAX_MESSAGE_SIZE, fault_to_status, v1};
 use holdfast_types::{ErrorCode, Fault};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
+use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::core::Core;
@@ -43,7 +45,7 @@ impl WorkerLinkService {
 
 #[tonic::async_trait]
 impl WorkerLink for WorkerLinkService {
-    type SessionStream = ReceiverStream<Result<v1::LeaderMessage, Status>>;
+    type SessionStream = BoxStream<v1::LeaderMessage>;
 
     async fn session(
         &self,
@@ -62,6 +64,13 @@ impl WorkerLink for WorkerLinkService {
             session::run(core, request.into_inner(), outbox).await;
             drop(place);
         });
-        Ok(Response::new(ReceiverStream::new(inbox)))
+        let paths = self.core.env.paths.clone();
+        let messages = ReceiverStream::new(inbox).map(move |message| {
+            message.map(|message| v1::LeaderMessage {
+                confine_paths: paths.is_confined(),
+                ..message
+            })
+        });
+        Ok(Response::new(Box::pin(messages)))
     }
 }

@@ -63,7 +63,10 @@ pub(super) async fn run(
 async fn say(outbox: &Outbox, body: Down) {
     // The worker has gone: nothing is lost.
     let _ = outbox
-        .send(Ok(v1::LeaderMessage { body: Some(body) }))
+        .send(Ok(v1::LeaderMessage {
+            body: Some(body),
+            ..Default::default()
+        }))
         .await;
 }
 

@@ -49,10 +49,6 @@ impl ServerAddress {
                 "leave it out, and give the password by itself: it is kept sealed, and an address is shown",
             ));
         }
-        if take("sslkey").is_some_and(|key| key.contains("PRIVATE KEY")) {
-            return Err(invalid("holds a private key")
-                .hint("name a file in sslkey that every worker of the member has"));
-        }
         let host = take("host");
         let host = take("hostaddr")
             .or(host)
@@ -108,6 +104,11 @@ fn settings(rest: &str) -> Result<BTreeMap<String, String>, Fault> {
             .split_once('=')
             .ok_or_else(|| invalid("has a setting without a value"))?;
         let (name, value) = (decode(name)?, decode(value)?);
+        // The whole string is stored, including a value that a later one overrides.
+        if value.contains("PRIVATE KEY") {
+            return Err(invalid("holds a private key")
+                .hint("name a file in sslkey that every worker of the member has"));
+        }
         // A password is one wherever it stands, even if something later would count in its place.
         let is_first = |earlier: &String| SECRETS.contains(&name.as_str()) && !earlier.is_empty();
         if !settings.get(&name).is_some_and(is_first) {
@@ -209,6 +210,14 @@ mod tests {
             ("postgres://a@h/x?sslpassword=canary", "holds a password"),
             (
                 "postgres://a@h/x?sslkey=-----BEGIN%20PRIVATE%20KEY-----canary",
+                "holds a private key",
+            ),
+            (
+                "postgres://a@h/x?sslkey=-----BEGIN%20PRIVATE%20KEY-----canary&sslkey=/key.pem",
+                "holds a private key",
+            ),
+            (
+                "postgres://a@h/x?sslcert=-----BEGIN%20EC%20PRIVATE%20KEY-----canary",
                 "holds a private key",
             ),
         ] {

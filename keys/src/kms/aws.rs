@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
+use holdfast_env::Env;
 use holdfast_types::{AwsRole, ErrorCode, Fault, Secret, aws_domain};
 use http::Method;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider};
@@ -99,7 +100,11 @@ impl AwsKey {
         format!("aws:///{}?REGION={}", self.key, self.region)
     }
 
-    pub(super) fn connect(&self, environment: &KmsEnvironment) -> Result<Box<dyn Kms>, Fault> {
+    pub(super) fn connect(
+        &self,
+        environment: &KmsEnvironment,
+        env: &Env,
+    ) -> Result<Box<dyn Kms>, Fault> {
         let credentials: AwsCredentialProvider = match &self.credentials {
             Some((id, secret, token)) => {
                 let credential = AwsCredential {
@@ -125,7 +130,7 @@ impl AwsKey {
         };
         Ok(Box::new(Aws {
             key: self.clone(),
-            kms_client: environment.kms_client(None)?,
+            kms_client: environment.kms_client(env, None)?,
             credentials,
         }))
     }

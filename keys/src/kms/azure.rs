@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use serde::Deserialize;
@@ -130,16 +131,26 @@ impl AzureKey {
         )
     }
 
-    pub(super) fn connect(&self, environment: &KmsEnvironment) -> Result<Box<dyn Kms>, Fault> {
+    pub(super) fn connect(
+        &self,
+        environment: &KmsEnvironment,
+        env: &Env,
+    ) -> Result<Box<dyn Kms>, Fault> {
+        let kms_client = environment.kms_client(env, None)?;
         Ok(Box::new(Azure {
             key: self.clone(),
-            kms_client: environment.kms_client(None)?,
+            login_client: match self.login {
+                AzureLogin::Implicit => environment.metadata_client()?,
+                AzureLogin::Client { .. } => kms_client.clone(),
+            },
+            kms_client,
         }))
     }
 }
 
 struct Azure {
     key: AzureKey,
+    login_client: KmsClient,
     kms_client: KmsClient,
 }
 
@@ -169,7 +180,7 @@ impl Azure {
                 let uri = format!("{MACHINE}{resource}");
                 let headers = [("metadata", "true")];
                 let make = || request(Method::GET, &uri, &headers, String::new());
-                self.kms_client
+                self.login_client
                     .ask(
                         "the identity of the coordinator's machine",
                         &AZURE_MACHINE,
@@ -192,7 +203,7 @@ impl Azure {
                 ]);
                 let headers = [("content-type", "application/x-www-form-urlencoded")];
                 let make = || request(Method::POST, &uri, &headers, body.as_str().to_owned());
-                self.kms_client.ask(&who, &AZURE_LOGIN, make).await?
+                self.login_client.ask(&who, &AZURE_LOGIN, make).await?
             }
         };
         if !answer.is_success() {

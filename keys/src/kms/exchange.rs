@@ -4,11 +4,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
+use holdfast_env::Env;
+use holdfast_http::{GuardedConnector, policy_error};
 use holdfast_types::{ErrorCode, Fault, Secret};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpRequest, HttpRequestBody, HttpResponse, ReqwestConnector,
 };
+use std::error::Error;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -24,8 +27,6 @@ const ATTEMPTS: u32 = 3;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// For one attempt.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// To connect.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// The longest answer that is read.
 const MAX_ANSWER: usize = 256 << 10;
 /// The credentials for URIs with `AUTH=implicit`, and the client that reaches services.
@@ -62,46 +63,52 @@ impl KmsEnvironment {
     }
 
     /// A line to services, which trusts the system's certificates, and `certificate` (PEM) besides.
-    pub(crate) fn kms_client(&self, certificate: Option<&[u8]>) -> Result<KmsClient, Fault> {
+    pub(crate) fn kms_client(
+        &self,
+        env: &Env,
+        certificate: Option<&[u8]>,
+    ) -> Result<KmsClient, Fault> {
         if let Some(client) = &self.fixed {
             return Ok(KmsClient(client.clone()));
         }
+        let connector = GuardedConnector::new(env, certificate.map(Into::into));
         if let Some(pem) = certificate {
-            return connect(Some(pem)).map(KmsClient);
+            object_store::Certificate::from_pem_bundle(pem).map_err(|error| {
+                Fault::new(
+                    ErrorCode::InvalidArgument,
+                    format!(
+                        "the certificate of the key management service cannot be read: {error}"
+                    ),
+                )
+            })?;
+            return connect(&connector).map(KmsClient);
         }
         let mut known = self.client.lock().unwrap_or_else(PoisonError::into_inner);
         let client = match &*known {
             Some(client) => client.clone(),
-            None => known.insert(connect(None)?).clone(),
+            None => known.insert(connect(&connector)?).clone(),
         };
         Ok(KmsClient(client))
     }
-}
 
-fn connect(certificate: Option<&[u8]>) -> Result<HttpClient, Fault> {
-    let mut options = ClientOptions::new()
-        .with_allow_http(true)
-        .with_connect_timeout(CONNECT_DEADLINE)
-        .with_timeout(DEADLINE);
-    if let Some(pem) = certificate {
-        let certificates = object_store::Certificate::from_pem_bundle(pem).map_err(|error| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the certificate of the key management service cannot be read: {error}"),
-            )
-        })?;
-        for certificate in certificates {
-            options = options.with_root_certificate(certificate);
+    /// A client that may reach the machine's metadata service. Never use it for an address from a
+    /// URI.
+    pub(crate) fn metadata_client(&self) -> Result<KmsClient, Fault> {
+        match &self.fixed {
+            Some(client) => Ok(KmsClient(client.clone())),
+            None => connect(&ReqwestConnector::default()).map(KmsClient),
         }
     }
-    ReqwestConnector::default()
-        .connect(&options)
-        .map_err(|error| {
-            Fault::new(
-                ErrorCode::Unavailable,
-                format!("no connection to key management services can be made: {error}"),
-            )
-        })
+}
+
+fn connect(connector: &dyn HttpConnector) -> Result<HttpClient, Fault> {
+    let options = ClientOptions::new().with_allow_http(true);
+    connector.connect(&options).map_err(|error| {
+        Fault::new(
+            ErrorCode::Unavailable,
+            format!("no connection to key management services can be made: {error}"),
+        )
+    })
 }
 
 /// An HTTP client for key services.
@@ -127,13 +134,16 @@ impl KmsClient {
         loop {
             let answer = match tokio::time::timeout(DEADLINE, self.once(request()?)).await {
                 Ok(answer) => answer,
-                Err(_) => Err("no answer in time".to_owned()),
+                Err(_) => Err("no answer in time".into()),
             };
             let why = match answer {
                 Ok(answer) if answer.is_success() => return Ok(answer),
                 Ok(answer) if answers.meaning(&answer) != ErrorClass::Busy => return Ok(answer),
                 Ok(answer) => format!("it answers {} {}", answer.status, answer.words()),
-                Err(why) => why,
+                Err(error) => match policy_error(&*error) {
+                    Some(fault) => return Err(fault.context(who)),
+                    None => chain(&*error),
+                },
             };
             if attempt == ATTEMPTS {
                 return Err(Fault::new(
@@ -150,19 +160,18 @@ impl KmsClient {
         }
     }
 
-    async fn once(&self, request: HttpRequest) -> Result<KmsResponse, String> {
-        let response: HttpResponse = self
-            .0
-            .execute(request)
-            .await
-            .map_err(|error| chain(&error))?;
+    async fn once(
+        &self,
+        request: HttpRequest,
+    ) -> Result<KmsResponse, Box<dyn Error + Send + Sync>> {
+        let response: HttpResponse = self.0.execute(request).await?;
         let status = response.status().as_u16();
         let mut stream = response.into_body().bytes_stream();
         let mut body = BytesMut::new();
-        while let Some(piece) = stream.try_next().await.map_err(|error| chain(&error))? {
+        while let Some(piece) = stream.try_next().await? {
             body.extend_from_slice(&piece);
             if body.len() > MAX_ANSWER {
-                return Err("its answer is too long".to_owned());
+                return Err("its answer is too long".into());
             }
         }
         Ok(KmsResponse {
@@ -173,7 +182,7 @@ impl KmsClient {
 }
 
 /// An error with its causes, which say what is the matter.
-fn chain(error: &dyn std::error::Error) -> String {
+fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

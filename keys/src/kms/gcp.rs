@@ -2,6 +2,8 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use holdfast_env::Env;
+use holdfast_http::GuardedConnector;
 use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use object_store::client::StaticCredentialProvider;
@@ -109,7 +111,11 @@ impl GcpKey {
         format!("gs:///{}", self.name)
     }
 
-    pub(super) fn connect(&self, environment: &KmsEnvironment) -> Result<Box<dyn Kms>, Fault> {
+    pub(super) fn connect(
+        &self,
+        environment: &KmsEnvironment,
+        env: &Env,
+    ) -> Result<Box<dyn Kms>, Fault> {
         let built = |builder: GoogleCloudStorageBuilder| {
             let client = builder.with_bucket_name("none").build().map_err(|_| {
                 Fault::new(
@@ -123,7 +129,9 @@ impl GcpKey {
         let credentials: GcpCredentialProvider = match &self.login {
             GcpLogin::Implicit => built(GoogleCloudStorageBuilder::from_env())?,
             GcpLogin::Account(json) => {
-                built(GoogleCloudStorageBuilder::new().with_service_account_key(json.expose()))?
+                let builder = GoogleCloudStorageBuilder::new()
+                    .with_http_connector(GuardedConnector::new(env, None));
+                built(builder.with_service_account_key(json.expose()))?
             }
             GcpLogin::Bearer(token) => Arc::new(StaticCredentialProvider::new(GcpCredential {
                 bearer: token.expose().to_owned(),
@@ -131,7 +139,7 @@ impl GcpKey {
         };
         Ok(Box::new(Gcp {
             name: self.name.clone(),
-            kms_client: environment.kms_client(None)?,
+            kms_client: environment.kms_client(env, None)?,
             credentials,
         }))
     }

@@ -11,7 +11,7 @@ use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::{Attribute, KeyType, ObjectClass};
 use cryptoki::session::{Session, UserType};
 use cryptoki::types::AuthPin;
-use holdfast_env::{Env, without_mark};
+use holdfast_env::{Env, PathUse, without_mark};
 use holdfast_types::{ErrorCode, Fault, Secret};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
@@ -121,25 +121,26 @@ impl TokenKey {
         )
     }
 
-    fn library(&self) -> Result<Pkcs11, Fault> {
+    fn library(&self, env: &Env) -> Result<Pkcs11, Fault> {
+        let module = env.paths.check(&*env.disk, &self.module, PathUse::File)?;
         let mut known = LIBRARIES.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(library) = known.get(&self.module) {
+        if let Some(library) = known.get(&module) {
             return Ok(library.clone());
         }
         let failed = |error| self.fault("the library cannot be used", &error);
-        let library = Pkcs11::new(&self.module).map_err(failed)?;
+        let library = Pkcs11::new(&module).map_err(failed)?;
         let flags = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);
         match library.initialize(flags) {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => {}
             Err(error) => return Err(failed(error)),
         }
-        known.insert(self.module.clone(), library.clone());
+        known.insert(module, library.clone());
         Ok(library)
     }
 
     /// A session in which the key can be used.
     fn session(&self, env: &Env) -> Result<Session, Fault> {
-        let library = self.library()?;
+        let library = self.library(env)?;
         let slots = library
             .get_slots_with_initialized_token()
             .map_err(|error| self.fault("its tokens cannot be listed", &error))?;
@@ -157,7 +158,8 @@ impl TokenKey {
         let pin = match &self.pin {
             Pin::Value(pin) => Zeroizing::new(pin.expose().to_owned()),
             Pin::File(file) => {
-                let bytes = env.disk.read(file).map(Zeroizing::new).map_err(|error| {
+                let file = env.paths.check(&*env.disk, file, PathUse::File)?;
+                let bytes = env.disk.read(&file).map(Zeroizing::new).map_err(|error| {
                     Fault::new(
                         ErrorCode::NotFound,
                         format!(

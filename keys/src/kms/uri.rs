@@ -62,10 +62,10 @@ impl KmsUri {
     ) -> Result<Box<dyn Kms>, Fault> {
         let named = |fault: Fault| self.redact(fault.context(&self.label));
         match &self.service {
-            Service::Aws(key) => key.connect(environment).map_err(named),
+            Service::Aws(key) => key.connect(environment, env).map_err(named),
             Service::Vault(key) => key.connect(environment, env).map_err(named),
-            Service::Gcp(key) => key.connect(environment).map_err(named),
-            Service::Azure(key) => key.connect(environment).map_err(named),
+            Service::Gcp(key) => key.connect(environment, env).map_err(named),
+            Service::Azure(key) => key.connect(environment, env).map_err(named),
             #[cfg(feature = "pkcs11")]
             Service::Pkcs11(key) => Ok(key.connect(env)),
         }

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdfast_env::{Env, without_mark};
+use holdfast_env::{Env, PathUse, without_mark};
 use holdfast_types::{ErrorCode, Fault, Secret};
 use http::Method;
 use serde::Deserialize;
@@ -143,9 +143,10 @@ impl VaultKey {
         environment: &KmsEnvironment,
         env: &Env,
     ) -> Result<Box<dyn Kms>, Fault> {
+        let allowed = |path: &str| env.paths.check(&*env.disk, path, PathUse::File);
         let certificates = match &self.certificates {
             None => None,
-            Some(path) => Some(env.disk.read(path).map_err(|error| {
+            Some(path) => Some(env.disk.read(&allowed(path)?).map_err(|error| {
                 Fault::new(
                     ErrorCode::NotFound,
                     format!("the certificates in VAULT_CACERT cannot be read on the coordinator: {error}"),
@@ -167,7 +168,7 @@ impl VaultKey {
         Ok(Box::new(Vault {
             key: self.clone(),
             login,
-            kms_client: environment.kms_client(certificates.as_deref().map(without_mark))?,
+            kms_client: environment.kms_client(env, certificates.as_deref().map(without_mark))?,
         }))
     }
 

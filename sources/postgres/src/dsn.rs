@@ -30,7 +30,8 @@ pub enum Host {
 pub enum TlsMode {
     /// Never TLS.
     Disable,
-    /// TLS if the server offers it, unchecked (libpq's default; `allow` means the same here).
+    /// TLS if the server offers it, and passes the check against `sslrootcert` if that is given
+    /// (libpq's default; `allow` means the same here).
     Prefer,
     /// TLS or nothing; the certificate is not checked.
     Require,
@@ -194,8 +195,11 @@ impl Dsn {
 fn tls_mode(mode: Option<&str>, root: Option<&str>) -> Result<TlsMode, Fault> {
     Ok(match mode {
         Some("disable") => TlsMode::Disable,
-        // As in libpq: authorities that are named are meant to be used; "system" would otherwise be no check at all.
-        None if root == Some("system") => TlsMode::VerifyFull,
+        // Anybody can get a certificate from a public authority, so libpq uses them only together
+        // with the host's name.
+        None | Some("prefer" | "allow" | "require" | "verify-ca") if root == Some("system") => {
+            TlsMode::VerifyFull
+        }
         None | Some("prefer" | "allow") => TlsMode::Prefer,
         Some("require") if root.is_some() => TlsMode::VerifyCa,
         Some("require") => TlsMode::Require,
@@ -267,6 +271,10 @@ mod tests {
             dsn("postgres://a@h?sslmode=require&sslrootcert=c").tls,
             TlsMode::VerifyCa
         );
+        for mode in ["prefer", "require", "verify-ca"] {
+            let weak = format!("postgres://a@h?sslrootcert=system&sslmode={mode}");
+            assert_eq!(dsn(&weak).tls, TlsMode::VerifyFull);
+        }
         assert_eq!(
             dsn("postgres://a@h?sslrootcert=system").tls,
             TlsMode::VerifyFull

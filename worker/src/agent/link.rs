@@ -9,6 +9,7 @@ use holdfast_proto::{
 };
 use holdfast_types::{ErrorCode, Fault};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -116,7 +117,7 @@ impl LeaderLink {
             }
             Err(fault) => return LinkEnd::Unreachable(fault),
         };
-        let first = tokio::time::timeout(WELCOME_DEADLINE, receive(&mut inbound)).await;
+        let first = tokio::time::timeout(WELCOME_DEADLINE, self.receive(&mut inbound)).await;
         let welcome = match first.unwrap_or_else(|_| Err(broken("no answer to Hello"))) {
             Ok(Body::Welcome(welcome)) => welcome,
             Ok(Body::NotLeader(answer)) => return LinkEnd::NotLeader(answer),
@@ -187,7 +188,7 @@ impl LeaderLink {
             let received = tokio::select! {
                 biased;
                 () = cut.cancelled() => return LinkEnd::Lost(broken("the stream was given up")),
-                received = receive(inbound) => received,
+                received = self.receive(inbound) => received,
             };
             let body = match received {
                 Ok(Body::NotLeader(answer)) => return LinkEnd::NotLeader(answer),
@@ -200,17 +201,26 @@ impl LeaderLink {
             }
         }
     }
-}
 
-/// The next message with a body this version knows.
-async fn receive(inbound: &mut Streaming<v1::LeaderMessage>) -> Result<Body, Fault> {
-    loop {
-        match inbound.message().await {
-            Ok(Some(v1::LeaderMessage { body: Some(body) })) => return Ok(body),
-            // A newer leader's message: it must not rely on an older worker's understanding it.
-            Ok(Some(v1::LeaderMessage { body: None })) => {}
-            Ok(None) => return Err(broken("the coordinator ended the stream")),
-            Err(status) => return Err(status_to_fault(&status, CallKind::Repeatable)),
+    /// The next message with a body this version knows.
+    async fn receive(&self, inbound: &mut Streaming<v1::LeaderMessage>) -> Result<Body, Fault> {
+        loop {
+            match inbound.message().await {
+                Ok(Some(v1::LeaderMessage {
+                    body: Some(body),
+                    confine_paths,
+                })) => {
+                    // A coordinator that turns the worker away may have an outdated ledger.
+                    if !matches!(body, Body::NotLeader(_) | Body::Dismissed(_)) {
+                        (self.shared.confine_paths).store(confine_paths, Ordering::SeqCst);
+                    }
+                    return Ok(body);
+                }
+                // A newer leader's message: it must not rely on an older worker's understanding it.
+                Ok(Some(v1::LeaderMessage { body: None, .. })) => {}
+                Ok(None) => return Err(broken("the coordinator ended the stream")),
+                Err(status) => return Err(status_to_fault(&status, CallKind::Repeatable)),
+            }
         }
     }
 }

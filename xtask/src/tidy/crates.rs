@@ -7,7 +7,7 @@ use cargo_metadata::DependencyKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What each crate may depend on, directly, outside of tests. `*`: everything (nothing depends on it).
-const MAY: [(&str, &[&str]); 27] = [
+const MAY: [(&str, &[&str]); 28] = [
     ("types", &[]),
     ("ledger", &["types"]),
     ("format", &["types"]),
@@ -15,8 +15,9 @@ const MAY: [(&str, &[&str]); 27] = [
     ("source", &["types"]),
     ("node", &["env", "types"]),
     ("proto", &["env", "types"]),
-    ("collection", &["env", "format", "types"]),
-    ("keys", &["env", "format", "types"]),
+    ("http", &["env", "types"]),
+    ("collection", &["env", "format", "http", "types"]),
+    ("keys", &["env", "format", "http", "types"]),
     ("mvcc", &["env", "proto", "source", "types"]),
     ("postgres", &["env", "source", "types"]),
     ("test-ports", &[]),

@@ -199,6 +199,7 @@ pub(crate) fn world() -> (Env, Arc<ManualClock>, FusedDisk) {
         net: Arc::new(Nothing),
         disk: Arc::new(disk.clone()),
         compute: Arc::new(Nothing),
+        ..Env::system()
     };
     (env, clock, disk)
 }

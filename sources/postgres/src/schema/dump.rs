@@ -127,13 +127,13 @@ fn environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
     }
     let key = dsn.client_key.as_ref().map(|key| key.expose().to_owned());
     for (name, file) in [
-        ("PGSSLROOTCERT", Some(authorities(dsn)?)),
+        ("PGSSLROOTCERT", authorities(dsn)?),
         ("PGSSLCERT", dsn.client_certificate.clone()),
         ("PGSSLKEY", key),
+        ("PGSSLCRL", None),
     ] {
-        let Some(file) = file else {
-            continue;
-        };
+        // Without a name, libpq would take the file from `~/.postgresql`. Our sessions do not.
+        let file = file.unwrap_or_else(|| NO_FILE.to_owned());
         if file.contains("-----BEGIN") {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
@@ -146,18 +146,20 @@ fn environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
     Ok(list)
 }
 
-/// Where there is no file, nor can be: libpq then asks no authority.
+/// Where there is no file, nor can be: libpq then goes on without one.
 const NO_FILE: &str = "/dev/null/none";
 
 /// The file with the authorities that libpq is to ask: those that our own sessions ask. Left to itself it looks into the home directory, and `system` is
 /// known to version 16 and later alone.
-fn authorities(dsn: &Dsn) -> Result<String, Fault> {
+fn authorities(dsn: &Dsn) -> Result<Option<String>, Fault> {
     match dsn.root_certificates.as_deref() {
-        _ if dsn.tls < TlsMode::VerifyCa => Ok(NO_FILE.to_owned()),
-        Some(file) if file != "system" => Ok(file.to_owned()),
+        _ if dsn.tls == TlsMode::Disable => Ok(None),
+        None if dsn.tls < TlsMode::VerifyCa => Ok(None),
+        Some(file) if file != "system" => Ok(Some(file.to_owned())),
         _ => openssl_probe::probe()
             .cert_file
             .and_then(|file| file.to_str().map(str::to_owned))
+            .map(Some)
             .ok_or_else(|| {
                 Fault::new(
                     ErrorCode::Unsupported,
@@ -165,5 +167,27 @@ fn authorities(dsn: &Dsn) -> Result<String, Fault> {
                 )
                 .hint("name a file with sslrootcert, or with the variable SSL_CERT_FILE of the worker")
             }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libpq_gets_the_files_of_the_connection_string_and_no_others() {
+        let files = |settings: &str| {
+            let dsn = format!("postgres://a@h?{settings}")
+                .parse()
+                .expect(settings);
+            let list = environment(&dsn).expect(settings);
+            ["PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY", "PGSSLCRL"].map(|name| {
+                let found = list.iter().find(|(variable, _)| *variable == name);
+                found.expect(name).1.clone()
+            })
+        };
+        assert_eq!(files("sslmode=require"), [NO_FILE; 4]);
+        let named = files("sslmode=prefer&sslrootcert=/r&sslcert=/c&sslkey=/k");
+        assert_eq!(named, ["/r", "/c", "/k", NO_FILE]);
     }
 }

@@ -1,46 +1,87 @@
 //! TLS by rustls, with libpq's modes.
 
 mod certificate;
+mod chain;
 mod end_point;
 mod verifier;
 
-use holdfast_env::{Env, Socket, without_mark};
+use holdfast_env::{Env, PathUse, Socket, without_mark};
 use holdfast_types::{ErrorCode, Fault};
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier;
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use std::sync::Arc;
 
 use super::error::unreachable;
 use crate::dsn::{Dsn, TlsMode};
-use verifier::{AnyServerVerifier, ChainVerifier};
+use verifier::PostgresVerifier;
+
+/// Applies the process's path policy to the files that a connection string names.
+pub(super) async fn check_files(env: &Env, dsn: &Dsn) -> Result<(), Fault> {
+    if !env.paths.is_confined() {
+        return Ok(());
+    }
+    let (dsn, disk, paths) = (dsn.clone(), env.disk.clone(), env.paths.clone());
+    env.blocking(move || {
+        let places = [
+            (dsn.root_certificates.as_deref()).filter(|place| *place != "system"),
+            dsn.client_certificate.as_deref(),
+            dsn.client_key.as_ref().map(|key| key.expose()),
+        ];
+        let mut files = (places.into_iter().flatten()).filter(|place| !is_pem_text(place));
+        files.try_for_each(|file| paths.check(&*disk, file, PathUse::File).map(drop))
+    })
+    .await
+}
+
+/// Loads the TLS settings of a connection string.
+///
+/// # Errors
+/// `FailedPrecondition` if a file is unusable.
+pub(super) async fn load(env: &Env, dsn: &Dsn) -> Result<ClientConfig, Fault> {
+    let (dsn, disk) = (dsn.clone(), env.disk.clone());
+    env.blocking(move || {
+        let read = |place: &str| {
+            if is_pem_text(place) {
+                return Ok(place.as_bytes().to_vec());
+            }
+            let bytes = disk.read(place).map_err(|error| {
+                refused(format!("the file {} cannot be read: {error}", place.escape_debug()))
+                    .hint("the file must be on the worker that connects; its text may stand in the connection string instead")
+            })?;
+            Ok(without_mark(&bytes).to_vec())
+        };
+        let is_absent = |place| !is_pem_text(place) && !disk.exists(place).unwrap_or(false);
+        let trusted = match (dsn.tls, dsn.root_certificates.as_deref()) {
+            (TlsMode::VerifyCa | TlsMode::VerifyFull, None) | (_, Some("system")) => {
+                Some(system_roots()?)
+            }
+            (_, None) => None,
+            // Like libpq, `prefer` uses a root file only if it exists.
+            (TlsMode::Prefer, Some(place)) if is_absent(place) => None,
+            (_, Some(place)) => Some(certificates(&read(place)?)?),
+        };
+        configuration(&dsn, trusted, &read)
+    })
+    .await
+}
+
+/// Whether a setting holds PEM instead of a file name. The output of `openssl -text` may precede it.
+fn is_pem_text(place: &str) -> bool {
+    place.contains("-----BEGIN ")
+}
 
 /// Encrypts a stream; gives it with the digest for channel binding.
 ///
 /// # Errors
-/// `FailedPrecondition` if the certificate is not trusted or a file of certificates is no good, `Unavailable` if the handshake breaks off.
+/// `FailedPrecondition` if the certificate is not trusted, `Unavailable` if the handshake breaks
+/// off.
 pub(super) async fn wrap(
-    env: &Env,
+    config: ClientConfig,
     dsn: &Dsn,
     host: &str,
     socket: Box<dyn Socket>,
 ) -> Result<(Box<dyn Socket>, Option<Vec<u8>>), Fault> {
-    let copy = dsn.clone();
-    let disk = env.disk.clone();
-    let read = move |place: &str| -> Result<Vec<u8>, Fault> {
-        // What `openssl -text` writes may stand before it.
-        if place.contains("-----BEGIN ") {
-            return Ok(place.as_bytes().to_vec());
-        }
-        let bytes = disk.read(place).map_err(|error| {
-            refused(format!("the file {} cannot be read: {error}", place.escape_debug()))
-                .hint("the file must be on the worker that connects; its text may stand in the connection string instead")
-        })?;
-        Ok(without_mark(&bytes).to_vec())
-    };
-    let config = env.blocking(move || configuration(&copy, &read)).await?;
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| refused(format!("{host} is neither a host name nor an address")))?;
     let stream = tokio_rustls::TlsConnector::from(Arc::new(config))
@@ -60,7 +101,7 @@ fn handshake_failed(dsn: &Dsn, error: &std::io::Error) -> Fault {
             "the certificate of {} is not trusted: {reason}",
             dsn.address()
         ))
-        .hint("name the authority with sslrootcert; the host must be among the certificate's subjectAltNames for sslmode=verify-full"),
+        .hint("sslrootcert must hold the root authority, no certificate may have expired, and for sslmode=verify-full the certificate must name the host"),
         Some(reason) => refused(format!("no TLS with {}: {reason}", dsn.address())),
         None => unreachable(dsn, format!("the TLS handshake broke off: {error}")),
     }
@@ -72,32 +113,15 @@ fn refused(message: String) -> Fault {
 
 fn configuration(
     dsn: &Dsn,
+    trusted: Option<Vec<CertificateDer<'static>>>,
     read: &dyn Fn(&str) -> Result<Vec<u8>, Fault>,
 ) -> Result<ClientConfig, Fault> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier: Arc<dyn ServerCertVerifier> = match dsn.tls {
-        TlsMode::Disable | TlsMode::Prefer | TlsMode::Require => {
-            Arc::new(AnyServerVerifier::new(provider.clone()))
-        }
-        TlsMode::VerifyCa | TlsMode::VerifyFull => {
-            let roots = roots(dsn, read)?;
-            let trusted = roots.0.clone();
-            let chain =
-                WebPkiServerVerifier::builder_with_provider(Arc::new(roots.1), provider.clone())
-                    .build()
-                    .map_err(|error| {
-                        refused(format!(
-                            "the authorities' certificates are no good: {error}"
-                        ))
-                    })?;
-            Arc::new(ChainVerifier::new(
-                chain,
-                provider.clone(),
-                trusted,
-                dsn.tls == TlsMode::VerifyFull,
-            ))
-        }
-    };
+    let verifier = Arc::new(PostgresVerifier {
+        algorithms: provider.signature_verification_algorithms,
+        trusted,
+        check_name: dsn.tls == TlsMode::VerifyFull,
+    });
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| refused(format!("no TLS: {error}")))?
@@ -135,22 +159,13 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Fault> {
     }
 }
 
-/// The certificates that are trusted: as they are, and as anchors of chains.
-fn roots(
-    dsn: &Dsn,
-    read: &dyn Fn(&str) -> Result<Vec<u8>, Fault>,
-) -> Result<(Vec<CertificateDer<'static>>, RootCertStore), Fault> {
-    let list = match dsn.root_certificates.as_deref() {
-        None | Some("system") => rustls_native_certs::load_native_certs().certs,
-        Some(place) => certificates(&read(place)?)?,
-    };
-    let mut store = RootCertStore::empty();
-    let (added, _) = store.add_parsable_certificates(list.iter().cloned());
-    if added == 0 {
+fn system_roots() -> Result<Vec<CertificateDer<'static>>, Fault> {
+    let list = rustls_native_certs::load_native_certs().certs;
+    if list.is_empty() {
         return Err(refused(
             "there is no authority to check the server's certificate with".to_owned(),
         )
         .hint("name a file of certificates with sslrootcert"));
     }
-    Ok((list, store))
+    Ok(list)
 }

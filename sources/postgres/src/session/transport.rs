@@ -3,12 +3,13 @@
 //! TLS is settled here, before tokio-postgres or the replication client sees the stream, so that both have the same. What they need to know of it
 //! is the channel binding.
 
-use holdfast_env::{Connection, Env, Socket};
+use holdfast_env::{Env, LogLimit, Socket};
 use holdfast_types::{ErrorCode, Fault};
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_postgres::config::{Config, SslMode, SslNegotiation};
@@ -18,6 +19,9 @@ use super::block_queue::{BlockQueue, Splitter};
 use super::error::unreachable;
 use super::tls;
 use crate::dsn::{Dsn, Host, TlsMode};
+
+/// Limits the warnings about connections that fall back to plaintext.
+static FALLBACKS: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
 
 /// An open stream to a server, before the first message of the protocol.
 pub(crate) struct Transport {
@@ -46,13 +50,7 @@ pub(crate) struct Channel {
 /// # Errors
 /// `Unavailable` if nobody answers; `FailedPrecondition` if TLS is required and not to be had, or the certificate is not trusted.
 pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<Transport, Fault> {
-    let address = dsn.address();
-    let connected = match &dsn.host {
-        Host::Tcp(_) => env.net.connect(&address).await,
-        Host::Local(_) => env.net.connect_local(&address).await,
-    };
-    let Connection { mut socket, .. } =
-        connected.map_err(|error| unreachable(dsn, error.to_string()))?;
+    let mut socket = connect(env, dsn).await?;
     let host = match &dsn.host {
         Host::Tcp(host) if dsn.tls != TlsMode::Disable => {
             dsn.certificate_name.as_ref().unwrap_or(host)
@@ -60,12 +58,24 @@ pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<Transport, Fault> {
         // Nobody listens in on a local socket, and servers do not offer TLS there.
         Host::Tcp(_) | Host::Local(_) => return Ok(plain(socket)),
     };
+    // pg_dump reads the same files, even if the server offers this session no TLS.
+    tls::check_files(env, dsn).await?;
     let offered = ask_for_tls(&mut socket)
         .await
         .map_err(|error| unreachable(dsn, error.to_string()))?;
     match offered {
         true => {
-            let (socket, end_point) = tls::wrap(env, dsn, host, socket).await?;
+            let config = tls::load(env, dsn).await?;
+            let (socket, end_point) = match tls::wrap(config, dsn, host, socket).await {
+                // Like libpq, `prefer` tries again without TLS.
+                Err(fault) if dsn.tls == TlsMode::Prefer && !fault.is_retryable() => {
+                    if FALLBACKS.count(env.clock.monotonic()).is_some() {
+                        tracing::warn!(%fault, "sslmode=prefer continues without TLS");
+                    }
+                    return connect(env, dsn).await.map(plain);
+                }
+                other => other?,
+            };
             Ok(Transport {
                 stream: Stream::new(socket),
                 channel: Channel {
@@ -84,6 +94,16 @@ pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<Transport, Fault> {
         )
         .hint("switch on ssl on the server, or connect with sslmode=prefer")),
     }
+}
+
+async fn connect(env: &Env, dsn: &Dsn) -> Result<Box<dyn Socket>, Fault> {
+    let address = dsn.address();
+    let connected = match &dsn.host {
+        Host::Tcp(_) => env.net.connect(&address).await,
+        Host::Local(_) => env.net.connect_local(&address).await,
+    };
+    let connection = connected.map_err(|error| unreachable(dsn, error.to_string()))?;
+    Ok(connection.socket)
 }
 
 fn plain(socket: Box<dyn Socket>) -> Transport {

@@ -1,6 +1,7 @@
 //! Sessions, catalog, hold, pages, exact snapshots and preflight against real servers.
 
 mod catalog;
+mod certificates;
 mod exact;
 mod hold;
 mod pages;

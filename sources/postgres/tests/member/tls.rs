@@ -37,7 +37,7 @@ impl Authority {
     }
 }
 
-async fn both(text: &str) -> Result<bool, Fault> {
+pub(crate) async fn both(text: &str) -> Result<bool, Fault> {
     let dsn: Dsn = text.parse()?;
     let session = Session::connect(&env(), &dsn, Purpose::Control).await?;
     ReplicationSession::connect(&env(), &dsn)
@@ -146,14 +146,9 @@ async fn every_mode_means_what_it_means_to_libpq() {
         .await
         .expect_err("authorities that are named are asked");
     let pinned = format!("sslmode=verify-full&sslrootcert={}", escape(&certificate));
-    assert!(
-        both(&at("ssl", "localhost", &pinned))
-            .await
-            .expect("trusted as it is")
-    );
-    both(&at("ssl", "127.0.0.1", &pinned))
+    both(&at("ssl", "localhost", &pinned))
         .await
-        .expect_err("but only under its name");
+        .expect_err("libpq wants the root");
     both(&at("ssl", "localhost", "sslmode=verify-full"))
         .await
         .expect_err("no public authority signed it");

@@ -130,7 +130,12 @@ impl Conversation {
                             let sequence = heartbeat.sequence;
                             let ack = Down::HeartbeatAck(v1::HeartbeatAck { sequence });
                             let body = Some(ack);
-                            let _ = answers.send(Ok(v1::LeaderMessage { body })).await;
+                            let _ = answers
+                                .send(Ok(v1::LeaderMessage {
+                                    body,
+                                    ..Default::default()
+                                }))
+                                .await;
                         }
                     }
                     body => {
@@ -154,7 +159,10 @@ impl Conversation {
     }
 
     pub(crate) async fn say(&self, body: Down) {
-        let message = v1::LeaderMessage { body: Some(body) };
+        let message = v1::LeaderMessage {
+            body: Some(body),
+            ..Default::default()
+        };
         let _ = self.outbound.send(Ok(message)).await;
     }
 

@@ -1,164 +1,44 @@
-//! Who is trusted, in each of libpq's modes.
+//! Decides whether a server is trusted, in each of libpq's modes.
 
-use super::certificate::{Version1, has_common_name};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
-use std::sync::Arc;
 
-/// Whether the other side has the key of its certificate. Without that, channel binding would prove nothing.
-fn check_tls12_signature(
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signature: &DigitallySignedStruct,
-    algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<HandshakeSignatureValid, Error> {
-    match Version1::read(certificate) {
-        Some(old) => old.verify_tls12_signature(message, signature, algorithms),
-        None => verify_tls12_signature(message, certificate, signature, algorithms),
-    }
-}
+use super::certificate::{Version1, names_host};
+use super::chain::{self, ChainLink};
 
-/// As [`check_tls12_signature`].
-fn check_tls13_signature(
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signature: &DigitallySignedStruct,
-    algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<HandshakeSignatureValid, Error> {
-    match Version1::read(certificate) {
-        Some(old) => old.verify_tls13_signature(message, signature, algorithms),
-        None => verify_tls13_signature(message, certificate, signature, algorithms),
-    }
-}
-
-/// `prefer` and `require`: whoever answers. Listeners are kept out, impostors are not.
+/// Verifies a server's certificate. In every mode, the server must prove that it has the
+/// certificate's key: channel binding depends on that.
 #[derive(Debug)]
-pub(super) struct AnyServerVerifier {
-    provider: Arc<CryptoProvider>,
+pub(super) struct PostgresVerifier {
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+    /// The certificates of the root file. `None` accepts any certificate.
+    pub(super) trusted: Option<Vec<CertificateDer<'static>>>,
+    /// Whether the certificate must name the host.
+    pub(super) check_name: bool,
 }
 
-impl AnyServerVerifier {
-    pub(super) fn new(provider: Arc<CryptoProvider>) -> Self {
-        Self { provider }
-    }
-}
-
-impl ServerCertVerifier for AnyServerVerifier {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        check_tls12_signature(message, certificate, signature, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        check_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
-    }
-}
-
-/// `verify-ca` and `verify-full`: a chain to a trusted authority, or a trusted certificate itself; with the host's name or without.
-#[derive(Debug)]
-pub(super) struct ChainVerifier {
-    chain: Arc<WebPkiServerVerifier>,
-    provider: Arc<CryptoProvider>,
-    trusted: Vec<CertificateDer<'static>>,
-    check_name: bool,
-}
-
-impl ChainVerifier {
-    pub(super) fn new(
-        chain: Arc<WebPkiServerVerifier>,
-        provider: Arc<CryptoProvider>,
-        trusted: Vec<CertificateDer<'static>>,
-        check_name: bool,
-    ) -> Self {
-        Self {
-            chain,
-            provider,
-            trusted,
-            check_name,
-        }
-    }
-
-    /// Whether the host is the one that the certificate names, if that matters.
-    fn verify_name(
-        &self,
-        certificate: &CertificateDer<'_>,
-        name: &ServerName<'_>,
-    ) -> Result<ServerCertVerified, Error> {
-        if self.check_name && !has_common_name(certificate, name) {
-            match Version1::read(certificate) {
-                Some(_) => return Err(CertificateError::NotValidForName.into()),
-                None => verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?,
-            }
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-}
-
-impl ServerCertVerifier for ChainVerifier {
+impl ServerCertVerifier for PostgresVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        // Small installations trust the server's self-signed certificate itself, which is no authority's.
-        if self
-            .trusted
-            .iter()
-            .any(|trusted| trusted.as_ref() == certificate.as_ref())
-        {
-            return self.verify_name(certificate, name);
+        if let Some(trusted) = &self.trusted {
+            let server = ChainLink::read(certificate, trusted.contains(certificate));
+            let server = server.ok_or(CertificateError::BadEncoding)?;
+            let is_constrained =
+                chain::verify(&server, intermediates, trusted, &self.algorithms, now)?;
+            // Name constraints are not applied to the common name, so it must not count under them.
+            if self.check_name && !names_host(&server.x509, name, !is_constrained) {
+                return Err(CertificateError::NotValidForName.into());
+            }
         }
-        if let Some(old) = Version1::read(certificate) {
-            old.verify_chain(intermediates, &self.trusted, now)?;
-            return self.verify_name(certificate, name);
-        }
-        match self
-            .chain
-            .verify_server_cert(certificate, intermediates, name, ocsp, now)
-        {
-            // The name is looked at last: the chain is right.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => self.verify_name(certificate, name),
-            verdict => verdict,
-        }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -167,8 +47,10 @@ impl ServerCertVerifier for ChainVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        check_tls12_signature(message, certificate, signature, algorithms)
+        match Version1::read(certificate) {
+            Some(old) => old.verify_tls12_signature(message, signature, &self.algorithms),
+            None => verify_tls12_signature(message, certificate, signature, &self.algorithms),
+        }
     }
 
     fn verify_tls13_signature(
@@ -177,11 +59,13 @@ impl ServerCertVerifier for ChainVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        check_tls13_signature(message, certificate, signature, algorithms)
+        match Version1::read(certificate) {
+            Some(old) => old.verify_tls13_signature(message, signature, &self.algorithms),
+            None => verify_tls13_signature(message, certificate, signature, &self.algorithms),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chain.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }

@@ -1,0 +1,197 @@
+//! The HTTP client for stores and key management services, whose endpoints a request can name.
+//!
+//! The client applies the process's [`AddressPolicy`] wherever it learns an address: in the URL, in
+//! each redirect, and in each answer of the resolver. It connects only to addresses that it has
+//! checked, so a name cannot change between the check and the connection.
+//!
+//! A process fetches its own credentials with `object_store`'s client instead, because they come
+//! from the metadata service.
+
+#![warn(missing_debug_implementations)]
+
+use async_trait::async_trait;
+use holdfast_env::{AddressPolicy, Entropy, Env};
+use holdfast_types::Fault;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::{ClientConfigKey, ClientOptions};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::redirect::Policy;
+use std::error::Error;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use url::{Host, Url};
+
+/// The longest time to open a connection.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest time that a connection may stall. A whole request has no limit here, because a large
+/// object on a slow link has its own deadline.
+pub const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an unused connection stays open.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const USER_AGENT: &str = concat!("holdfast/", env!("CARGO_PKG_VERSION"));
+
+/// Makes clients that obey the address policy. Of the [`ClientOptions`], they use only
+/// `allow_http`.
+#[derive(Debug, Clone)]
+pub struct GuardedConnector {
+    policy: AddressPolicy,
+    entropy: Arc<dyn Entropy>,
+    certificates: Option<Arc<[u8]>>,
+}
+
+impl GuardedConnector {
+    /// Its clients trust `certificates` (PEM) as well as the system's authorities.
+    #[must_use]
+    pub fn new(env: &Env, certificates: Option<Arc<[u8]>>) -> Self {
+        Self {
+            policy: env.addresses.clone(),
+            entropy: Arc::clone(&env.entropy),
+            certificates,
+        }
+    }
+
+    fn client(&self, allow_http: bool) -> reqwest::Result<reqwest::Client> {
+        let pem = self.certificates.as_deref().unwrap_or_default();
+        let policy = self.policy.clone();
+        let redirects = Policy::custom(move |attempt| match check_url(&policy, attempt.url()) {
+            Ok(()) => Policy::default().redirect(attempt),
+            Err(fault) => attempt.error(fault),
+        });
+        reqwest::Client::builder()
+            .user_agent(USER_AGENT)
+            .tls_certs_merge(reqwest::Certificate::from_pem_bundle(pem)?)
+            .https_only(!allow_http)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            // Stores are faster over several connections than over the streams of one.
+            .http1_only()
+            // Decompression would hide an object's length.
+            .no_gzip()
+            .no_brotli()
+            .no_zstd()
+            .no_deflate()
+            .redirect(redirects)
+            .dns_resolver(Arc::new(self.clone()))
+            .build()
+    }
+}
+
+impl HttpConnector for GuardedConnector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let allow_http = options.get_config_value(&ClientConfigKey::AllowHttp);
+        let client = self.client(allow_http.as_deref() == Some("true"));
+        Ok(HttpClient::new(GuardedClient {
+            policy: self.policy.clone(),
+            client: client.map_err(|error| object_store::Error::Generic {
+                store: "HTTP client",
+                source: error.into(),
+            })?,
+        }))
+    }
+}
+
+impl Resolve for GuardedConnector {
+    fn resolve(&self, name: Name) -> Resolving {
+        let (policy, random) = (self.policy.clone(), self.entropy.next_u64());
+        Box::pin(async move {
+            let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
+            let mut addresses = keep_allowed(&policy, found.collect())?;
+            // Spread the connections over the service's servers.
+            let first = usize::try_from(random).unwrap_or_default() % addresses.len().max(1);
+            addresses.rotate_left(first);
+            Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
+    }
+}
+
+#[derive(Debug)]
+struct GuardedClient {
+    policy: AddressPolicy,
+    client: reqwest::Client,
+}
+
+#[async_trait]
+impl HttpService for GuardedClient {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        // `object_store` does not retry errors of this kind.
+        let kind = HttpErrorKind::Unknown;
+        let url = Url::parse(&request.uri().to_string());
+        let url = url.map_err(|error| HttpError::new(kind, error))?;
+        check_url(&self.policy, &url).map_err(|fault| HttpError::new(kind, fault))?;
+        let response = self.client.call(request).await;
+        response.map_err(|error| match policy_error(&error) {
+            Some(fault) => HttpError::new(kind, fault),
+            None => error,
+        })
+    }
+}
+
+/// Returns the error of a policy, if one is among the causes of `error`.
+#[must_use]
+pub fn policy_error(error: &(dyn Error + 'static)) -> Option<Fault> {
+    let mut causes = std::iter::successors(Some(error), |&error| error.source());
+    causes.find_map(|cause| cause.downcast_ref().cloned())
+}
+
+/// Checks a host that is an address, which never reaches the resolver.
+fn check_url(policy: &AddressPolicy, url: &Url) -> Result<(), Fault> {
+    match url.host() {
+        Some(Host::Ipv4(address)) => policy.check(address.into()),
+        Some(Host::Ipv6(address)) => policy.check(address.into()),
+        Some(Host::Domain(_)) | None => Ok(()),
+    }
+}
+
+/// Drops the refused addresses of a name. Fails if it has no others.
+fn keep_allowed(policy: &AddressPolicy, found: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, Fault> {
+    let mut allowed = found.clone();
+    allowed.retain(|address| policy.check(address.ip()).is_ok());
+    if let (Some(refused), []) = (found.first(), allowed.as_slice()) {
+        policy.check(refused.ip())?;
+    }
+    Ok(allowed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_an_address_is_recognised() {
+        let check = |host: &str| {
+            let url = Url::parse(&format!("http://{host}/path")).expect(host);
+            check_url(&AddressPolicy::default(), &url)
+        };
+        for host in [
+            "169.254.169.254",
+            "169.254.169.254.:8080",
+            "2852039166",
+            "0xa9fea9fe",
+            "0251.0376.0251.0376",
+            "169.254.43518",
+            "%31%36%39.254.169.254",
+            "１６９。254。169。254",
+            "store.example@169.254.169.254",
+            "[::ffff:169.254.169.254]",
+            "[FD00:0EC2:0:0:0:0:0:0254]",
+        ] {
+            check(host).expect_err(host);
+        }
+        for host in ["store.example", "10.0.0.1:9000", "[::1]"] {
+            check(host).expect(host);
+        }
+    }
+
+    #[test]
+    fn a_name_keeps_only_its_allowed_addresses() {
+        let policy = AddressPolicy::default();
+        let [refused, allowed] = ["[fe80::1]:0", "10.0.0.1:0"].map(|it| it.parse().expect(it));
+        let kept = keep_allowed(&policy, vec![refused, allowed]);
+        assert_eq!(kept, Ok(vec![allowed]));
+        keep_allowed(&policy, vec![refused]).expect_err("no address is left");
+    }
+}

@@ -1,0 +1,73 @@
+//! Requests name only allowed local paths once the cluster requires authentication.
+
+use holdfast_collection::{StoreOptions, StoreProvider, SystemStores};
+use holdfast_env::{Env, PathPolicy};
+use holdfast_keys::{KeyRing, KeyService};
+use holdfast_types::Secret;
+use object_store::ObjectStoreExt;
+use std::fs;
+use std::os::unix::fs::symlink;
+
+#[tokio::test]
+async fn links_and_encodings_do_not_lead_out_of_a_directory() {
+    let root = tempfile::tempdir().expect("a directory");
+    let at = |path: &str| format!("{}/{path}", root.path().display());
+    for directory in ["allowed/shop", "private"] {
+        fs::create_dir_all(at(directory)).expect(directory);
+    }
+    fs::write(at("private/file"), "secret").expect("a file");
+    for link in ["allowed/link", "allowed/shop/link"] {
+        symlink(at("private"), at(link)).expect(link);
+    }
+    let env = Env {
+        paths: PathPolicy::new(vec![at("allowed")], Vec::new()),
+        ..Env::system()
+    };
+    let options = StoreOptions {
+        external_io_dir: Some(at("allowed")),
+        ..StoreOptions::default()
+    };
+    let stores = SystemStores::with_options(&env, options);
+    let open = |uri: &str| stores.open(&uri.parse()?);
+    let opened_before = open(&format!("file://{}", at("private"))).expect("nothing is confined");
+    env.paths.confine_while(|| true);
+
+    for path in [
+        "../private",
+        "%2e%2e/private",
+        "..%2fprivate",
+        "link/new",
+        "%6cink",
+    ] {
+        open(&format!("file://{}/{path}", at("allowed"))).expect_err(path);
+    }
+    for path in ["..%2fprivate", "link", "link/new"] {
+        open(&format!("nodelocal://self/{path}")).expect_err(path);
+    }
+    let shop = open("nodelocal://self/shop").expect("it is allowed");
+    shop.put(&"own".into(), "x".into()).await.expect("a write");
+    shop.delete(&"own".into()).await.expect("a removal");
+    for error in [
+        shop.get(&"link/file".into()).await.err(),
+        shop.put(&"link/new".into(), "x".into()).await.err(),
+        shop.delete(&"link/file".into()).await.err(),
+        shop.list_with_delimiter(Some(&"link".into())).await.err(),
+        opened_before.get(&"file".into()).await.err(),
+    ] {
+        let error = error.expect("an error").to_string();
+        assert!(error.contains("is outside the directories"), "{error}");
+    }
+    assert_eq!(fs::read_dir(at("private")).expect("a list").count(), 1);
+
+    let vault = format!(
+        "vault://127.0.0.1:{}/transit/key?VAULT_TOKEN=hvs.token&VAULT_CACERT={}",
+        holdfast_test_ports::free_port(),
+        at("allowed/missing.pem")
+    );
+    let ring = KeyRing::read(None, &[Secret::new(vault)], "").expect("a URI");
+    let created = KeyService::new(env)
+        .create("2026/11/23-190800.50", &ring)
+        .await;
+    let fault = created.expect_err("a directory for collections allows no files");
+    assert!(fault.message.contains("is outside the files"), "{fault}");
+}
