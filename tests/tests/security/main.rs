@@ -1,4 +1,5 @@
-//! Authentication, rights, encryption between processes, and the limits on what requests can reach.
+//! Identities, encryption and rights, with real processes.
 
+mod cluster_key;
 mod endpoints;
 mod paths;
