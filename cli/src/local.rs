@@ -71,6 +71,11 @@ impl Nodes {
         directory: &StateDirectory,
         options: LocalOptions,
     ) -> Result<Self, Fault> {
+        // The user owns this process, and can reach every address without it.
+        let env = &Env {
+            addresses: holdfast_env::AddressPolicy::refusing([]),
+            ..env.clone()
+        };
         let key_file = directory.path(KEY_FILE);
         roles::make_key(env, &key_file).await?;
         let env = &pipes::with_pipes(env);

@@ -125,7 +125,7 @@ async fn start(
             alone: arguments.single,
             for_good: false,
         };
-        let coordinator = roles::start_coordinator(env, role).await?;
+        let coordinator = roles::start_coordinator(&arguments.stores.restrict(env), role).await?;
         let coordinator = running.coordinator.insert(coordinator);
         coordinator.warn_if_open(context.output);
         if let Some(options) = sql_options(&arguments) {
@@ -153,7 +153,7 @@ async fn start(
             pg_tools: arguments.pg_tools.clone(),
             member_net: None,
         };
-        running.worker = Some(roles::start_worker(env, role).await?);
+        running.worker = Some(roles::start_worker(&arguments.stores.restrict(env), role).await?);
     }
     if arguments.single {
         register(running, &arguments).await?;

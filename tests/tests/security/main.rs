@@ -2,4 +2,6 @@
 
 mod certs;
 mod cluster_key;
+mod endpoints;
 mod fronts;
+mod paths;
