@@ -67,8 +67,14 @@ impl Access {
     }
 }
 
-/// Starts the background tasks. They end when the coordinator closes.
+/// Ties local paths to the switch, and starts the tasks that run until the coordinator closes.
 pub(crate) fn start(core: &Arc<Core>) {
+    let weak = Arc::downgrade(core);
+    let is_required = move || {
+        weak.upgrade()
+            .is_some_and(|core| core.requires_authentication())
+    };
+    core.env.paths.confine_while(is_required);
     let closing = || core.closing.clone();
     tokio::spawn(closing().run_until_cancelled_owned(switch::follow(Arc::clone(core))));
     tokio::spawn(closing().run_until_cancelled_owned(audit::keep_flushing(Arc::clone(core))));

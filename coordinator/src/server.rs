@@ -88,12 +88,12 @@ impl Coordinator {
             env,
             stores,
         });
+        access::start(&core);
         let api = Coordinator::new(Arc::clone(&core));
         let server = serve(&core, &api, listener);
         let leader = Leader::start(Arc::clone(&core));
         tokio::spawn(watch_peers(Arc::clone(&core)));
         tokio::spawn(plaintext::end_after_upgrade(Arc::clone(&core)));
-        access::start(&core);
         let handle = CoordinatorHandle {
             core,
             api,

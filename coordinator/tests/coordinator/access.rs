@@ -156,6 +156,7 @@ fn the_switch_shuts_out_strangers_and_users_without_roles() {
         assert!(!status.authentication_required && !status.coordinators[0].open);
 
         scene.set("require_authentication", 1).await;
+        assert!(scene.env.paths.is_confined());
         assert_eq!(code(nobody.cluster_status().await), STRANGER);
         assert_eq!(code(log_in(api, Proof::Trusted).await), STRANGER);
         assert_eq!(code(ann.list_sources().await), DENIED);
