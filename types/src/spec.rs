@@ -580,7 +580,7 @@ pub fn incremental_subdir(start: Timestamp, end: Timestamp) -> String {
 
 /// A map as a list of pairs: text formats have maps with texts as keys only.
 mod pairs {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
     use std::collections::BTreeMap;
 
     pub(super) fn serialize<K: Serialize, V: Serialize, S: Serializer>(
