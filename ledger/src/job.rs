@@ -136,8 +136,10 @@ impl Job {
 
     /// Forgets the key of an encrypted chain: nothing is read or written for the job any more.
     pub(crate) fn forget_key(&mut self) {
-        if self.spec.encryption().is_some() {
-            Arc::make_mut(&mut self.spec).forget_key();
+        if self.spec.encryption().is_some()
+            && let Some(key) = Arc::make_mut(&mut self.spec).encryption_mut()
+        {
+            (key.sealed, key.info) = Default::default();
         }
     }
 

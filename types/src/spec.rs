@@ -13,7 +13,6 @@ use crate::job_options::JobOptions;
 use crate::locality::Locality;
 use crate::position::{AsOf, Hlc, Position};
 use crate::restore_options::RestoreOptions;
-use crate::seal::SealedBytes;
 use crate::source::{DatabaseName, MemberRecord, TableName, Target};
 use crate::source_kind::SourceKind;
 use crate::time::Timestamp;
@@ -457,14 +456,6 @@ impl JobSpec {
             Self::Restore(spec) => spec.encryption.as_mut(),
             Self::Verify(spec) | Self::CheckFiles(spec) => spec.encryption.as_mut(),
             Self::Expire(_) => None,
-        }
-    }
-
-    /// Forgets the key: the job is over, and only that it was encrypted is still of interest.
-    pub fn forget_key(&mut self) {
-        if let Some(key) = self.encryption_mut() {
-            key.sealed = SealedBytes::default();
-            key.info = Vec::new();
         }
     }
 
