@@ -16,7 +16,7 @@ pub(crate) fn with_chain() -> (World, HoldId) {
     (world, hold)
 }
 
-fn source(world: &World) -> SourceRecord {
+pub(crate) fn source(world: &World) -> SourceRecord {
     let name = SOURCE.parse().expect("a name");
     world.ledger.source(&name).expect("registered").clone()
 }

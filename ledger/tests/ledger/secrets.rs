@@ -34,7 +34,7 @@ fn put_user(world: &mut World, sealed: SealedBytes, alter: bool) {
 /// A state with one secret in each place that can hold one, before and after they are sealed again.
 pub(crate) fn resealed() -> (Ledger, World) {
     let (mut world, _) = crate::moves::with_chain();
-    let mut source = world.ledger.sources().next().expect("a source").clone();
+    let mut source = crate::moves::source(&world);
     for (address, password) in [(None, "former"), (Some("moved:1"), "member")] {
         let member = &mut source.members[0];
         member.address = address.map_or(member.address.clone(), str::to_owned);
