@@ -62,7 +62,7 @@ impl WorkerLink for WorkerLinkService {
             // A worker of release 0.1.0 shows its operator a dismissal, but no failed call.
             Err(_) if is_plaintext => {
                 session::dismiss_plaintext(&outbox).await;
-                return Ok(Response::new(ReceiverStream::new(inbox)));
+                return Ok(Response::new(Box::pin(ReceiverStream::new(inbox))));
             }
             Err(fault) => return Err(fault_to_status(&fault)),
         }

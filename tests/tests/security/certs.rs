@@ -177,6 +177,7 @@ async fn refusals(net: Arc<dyn Net>, coordinator: &str, member: &str) -> [Fault;
         Ok(answers) => match answers.into_inner().message().await {
             Ok(Some(v1::LeaderMessage {
                 body: Some(v1::leader_message::Body::Dismissed(dismissed)),
+                ..
             })) => wire_to_fault(dismissed.fault.expect("a reason")),
             other => panic!("not dismissed: {other:?}"),
         },
