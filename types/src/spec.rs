@@ -13,7 +13,6 @@ use crate::job_options::JobOptions;
 use crate::locality::Locality;
 use crate::position::{AsOf, Hlc, Position};
 use crate::restore_options::RestoreOptions;
-use crate::seal::SealedBytes;
 use crate::source::{DatabaseName, MemberRecord, TableName, Target};
 use crate::source_kind::SourceKind;
 use crate::time::Timestamp;
@@ -460,14 +459,6 @@ impl JobSpec {
         }
     }
 
-    /// Forgets the key: the job is over, and only that it was encrypted is still of interest.
-    pub fn forget_key(&mut self) {
-        if let Some(key) = self.encryption_mut() {
-            key.sealed = SealedBytes::default();
-            key.info = Vec::new();
-        }
-    }
-
     /// The filter on the workers' localities.
     #[must_use]
     pub fn execution_locality(&self) -> &Locality {
@@ -580,7 +571,7 @@ pub fn incremental_subdir(start: Timestamp, end: Timestamp) -> String {
 
 /// A map as a list of pairs: text formats have maps with texts as keys only.
 mod pairs {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
     use std::collections::BTreeMap;
 
     pub(super) fn serialize<K: Serialize, V: Serialize, S: Serializer>(
