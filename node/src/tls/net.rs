@@ -8,7 +8,7 @@ use rustls::pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::authority::NODE_HOST;
@@ -22,6 +22,8 @@ const HANDSHAKE_RECORD: u8 = 0x16;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The round trips of a handshake, until the server's first bytes. Connecting takes one more.
 const ROUND_TRIPS: u32 = 2;
+/// The bytes that are read from a socket at once. rustls alone asks for 4 KiB per system call.
+const READ_BUFFER: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct TlsNet {
@@ -74,6 +76,7 @@ impl TlsNet {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let connector = TlsConnector::from(Arc::clone(&settings.client));
+        let socket = BufReader::with_capacity(READ_BUFFER, socket);
         let mut stream = connector.connect(name, socket).await?;
         // A server refuses a client's certificate only after the client's handshake has ended. An
         // HTTP/2 server sends its settings at once, so waiting for them shows the refusal here.
@@ -185,6 +188,7 @@ async fn open(
     if let Some(protocol) = protocol {
         Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
     }
+    let socket = BufReader::with_capacity(READ_BUFFER, socket);
     let mut fed = Ok(0);
     let accepting = TlsAcceptor::from(config).accept_with(socket, |connection| {
         fed = connection.read_tls(&mut [first].as_slice());
