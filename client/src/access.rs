@@ -1,7 +1,8 @@
 //! Roles and the audit log, as every front end shows them.
 
 use holdfast_proto::v1;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Timestamp};
+use std::cmp::Reverse;
 
 use crate::ControlApi;
 
@@ -38,5 +39,7 @@ pub async fn read_audit_log(
             break;
         }
     }
+    // Refused attempts reach the log in batches, after later changes.
+    (all.entries).sort_by_cached_key(|entry| Reverse(entry.time.parse::<Timestamp>().ok()));
     Ok(all)
 }

@@ -266,6 +266,13 @@ impl Endpoints {
     ) -> Fault {
         if !connected {
             let fault = status_to_fault(status, CallKind::Repeatable);
+            // The coordinator was reached, and the TLS handshake explains what is wrong.
+            if matches!(
+                fault.code,
+                ErrorCode::WrongCluster | ErrorCode::Unauthenticated
+            ) {
+                return fault;
+            }
             return Fault::new(
                 ErrorCode::Unavailable,
                 format!("cannot reach coordinator {address}: {}", fault.message),

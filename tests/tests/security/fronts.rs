@@ -25,7 +25,8 @@ impl Node {
         let arguments = format!(
             "start --single --data-dir ./data --key-file ./cluster.key --listen {listen} \
              --sql-addr {sql} --sql-trust-loopback --metrics-addr {metrics} \
-             --mvcc bank=./bank@{member} --audit-log ./audit.log {options}"
+             --mvcc bank=./bank@{member} --audit-log ./audit.log \
+             --external-io-allow-dir ./ {options}"
         );
         let process = site.start("node", &arguments);
         logs(&process, "coordinator listens").await;
@@ -86,6 +87,8 @@ async fn the_command_line_takes_every_kind_of_credential() {
         node.caller("HOLDFAST_KEY_FILE=cluster.key holdfast whoami"),
         "root"
     );
+    node.ok("holdfast init --key-file other.key");
+    node.fails("holdfast whoami --key-file other.key", 4, "other.key");
     node.add_user("ann", Some("viewer"));
 
     let by_password = "HOLDFAST_PASSWORD_FILE=password holdfast --ca-file ca.crt --user";
