@@ -76,7 +76,8 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
         // Even --force never removes a key that may be needed.
         Err(fault) if !force || is_drop && !before.has(KeyState::Old) => return Err(fault),
         Err(fault) => {
-            context.output.warning(&fault.message);
+            let warning = format!("forced, although {}", fault.message);
+            context.output.warning(&warning);
             if is_drop {
                 file = before;
                 file.retire_old();
@@ -188,7 +189,8 @@ impl Step {
                 "copy {path} to every machine that has the key, then run `holdfast cluster-key status`"
             ),
             Self::Copy(processes) => format!(
-                "{path} has not reached {}: copy it there, and allow a few seconds",
+                "{path} has not reached {}: copy it there and allow a few seconds, but never \
+                 overwrite a file whose last line has a higher revision",
                 some_of(processes)
             ),
             Self::Promote => "give clients that have a CA file the new one (`holdfast cert \
@@ -247,7 +249,7 @@ impl KeyFileView {
             for need in &cluster.needs {
                 lines.push(match self.keys.iter().any(|key| key.id == need.key) {
                     true => describe(need),
-                    false => format!("{}: put it back from an earlier key file", describe(need)),
+                    false => format!("{}: find a key file that has it", describe(need)),
                 });
             }
         }
