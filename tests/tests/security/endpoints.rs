@@ -18,9 +18,12 @@ use tokio::net::TcpListener;
 
 const AWS_KEYS: &str = "AWS_ACCESS_KEY_ID=a&AWS_SECRET_ACCESS_KEY=b";
 const DENIED: &str = "403 Forbidden";
-/// An answer that the credential providers of all three clouds accept.
-const CREDENTIALS: &str = r#"{"access_token":"t","expires_in":3600,"expires_on":"4102444800",
-    "AccessKeyId":"a","SecretAccessKey":"b","Token":"c","Expiration":"2100-01-01T00:00:00Z"}"#;
+/// An answer that the credential providers of all three clouds accept. AWS's also takes it as a
+/// token and as a role's name, so it has no white space.
+const CREDENTIALS: &str = concat!(
+    r#"{"access_token":"t","expires_in":3600,"expires_on":"4102444800","#,
+    r#""AccessKeyId":"a","SecretAccessKey":"b","Token":"c","Expiration":"2100-01-01T00:00:00Z"}"#
+);
 
 /// An HTTP server that gives the same answer to every request, and counts connections.
 struct MockService {
@@ -88,13 +91,13 @@ async fn wrap(env: &Env, uri: &str) -> Fault {
 /// Calls `url` in every way that a URI can name an endpoint, and returns the errors.
 async fn call_in_every_way(env: &Env, url: &str, other: &str) -> Vec<Fault> {
     let (at, other) = (encoded(url), encoded(other));
-    let role = format!("ASSUME_ROLE=r&AWS_STS_ENDPOINT={at}&AWS_ENDPOINT={other}");
+    let role = format!("ASSUME_ROLE=r&AWS_ENDPOINT={other}");
     let lock = "HOLDFAST_OBJECT_LOCK_MODE=GOVERNANCE&HOLDFAST_OBJECT_LOCK_RETAIN_DAYS=1";
     let mut faults = Vec::new();
     for uri in [
         format!("s3://b/x?{AWS_KEYS}&AWS_ENDPOINT={at}"),
         format!("s3://b/x?{AWS_KEYS}&AWS_ENDPOINT={at}&{lock}"),
-        format!("s3://b/x?{AWS_KEYS}&{role}"),
+        format!("s3://b/x?{AWS_KEYS}&{role}&HOLDFAST_STS_ENDPOINT={at}"),
         format!("gs://b/x?BEARER_TOKEN=t&HOLDFAST_ENDPOINT={at}"),
         format!(
             "azure-blob://c/x?AZURE_ACCOUNT_NAME=a&AZURE_ACCOUNT_KEY=aGk%3D&HOLDFAST_ENDPOINT={at}"
@@ -105,7 +108,7 @@ async fn call_in_every_way(env: &Env, url: &str, other: &str) -> Vec<Fault> {
     let host = url.trim_start_matches("http://");
     for uri in [
         format!("aws:///key?REGION=r&{AWS_KEYS}&AWS_ENDPOINT={at}"),
-        format!("aws:///key?REGION=r&{AWS_KEYS}&{role}"),
+        format!("aws:///key?REGION=r&{AWS_KEYS}&{role}&AWS_STS_ENDPOINT={at}"),
         format!("vault://{host}/transit/key?VAULT_TLS=disable&VAULT_TOKEN=hvs.token"),
     ] {
         faults.push(wrap(env, &uri).await);

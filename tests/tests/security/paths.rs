@@ -1,12 +1,17 @@
 //! Requests name only allowed local paths once the cluster requires authentication.
 
+use holdfast_client::ControlApi;
 use holdfast_collection::{StoreOptions, StoreProvider, SystemStores};
 use holdfast_env::{Env, PathPolicy};
 use holdfast_keys::{KeyRing, KeyService};
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::{eventually, type_line};
 use holdfast_types::Secret;
 use object_store::ObjectStoreExt;
 use std::fs;
 use std::os::unix::fs::symlink;
+
+use crate::certs::site::{Site, address, client};
 
 #[tokio::test]
 async fn links_and_encodings_do_not_lead_out_of_a_directory() {
@@ -70,4 +75,67 @@ async fn links_and_encodings_do_not_lead_out_of_a_directory() {
         .await;
     let fault = created.expect_err("a directory for collections allows no files");
     assert!(fault.message.contains("is outside the files"), "{fault}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn running_coordinators_and_workers_follow_the_switch() {
+    let (site, listen) = (Site::new(), address());
+    let both = "--key-file ./cluster.key --external-io-dir ./shared";
+    let _coordinator = site.start(
+        "coordinator",
+        &format!(
+            "start --role coordinator --data-dir ./data --listen {listen} {both} \
+             --external-io-allow-dir ./coordinator-only"
+        ),
+    );
+    let _worker = site.start(
+        "worker",
+        &format!(
+            "start --role worker --worker-id w1 --join {listen} --work-dir ./work {both} \
+             --external-io-allow-file ./allowed"
+        ),
+    );
+    let root = client(site.key_net("cluster.key").await, &listen);
+    let holdfast = format!("HOLDFAST_KEY_FILE=cluster.key HOLDFAST_COORDINATOR={listen} holdfast");
+    site.ok(&format!("{holdfast} init"));
+    eventually("the worker connects", || async {
+        root.cluster_status().await.ok()?.workers.pop()
+    })
+    .await;
+    let server = Server::start_alike(Options::default());
+    server.psql("postgres", "CREATE TABLE t AS SELECT 1 AS a");
+    for source in ["allowed", "private"] {
+        let (dsn, file) = (
+            server.dsn("postgres"),
+            site.path(&format!("{source}/ca.pem")),
+        );
+        site.ok(&format!(
+            "{holdfast} source add {source} --member 'm={dsn}?sslrootcert={file}'"
+        ));
+    }
+    let backup = |source: &str, into: &str| format!("{holdfast} backup {source} INTO {into}");
+    site.ok(&backup("private", "./anywhere"));
+
+    site.ok(&format!("{holdfast} setting set require_authentication 1"));
+    site.fails(&backup("allowed", "./new"), 4, "--external-io-allow-dir");
+    site.ok("test ! -e new");
+    site.fails(
+        &format!("{holdfast} backups list ./anywhere"),
+        4,
+        "--external-io-allow-dir",
+    );
+    for (source, into, flag) in [
+        ("allowed", "./coordinator-only", "--external-io-allow-dir"),
+        ("private", "./shared/private", "--external-io-allow-file"),
+    ] {
+        let output = type_line(site.path("").as_ref(), &backup(source, into));
+        assert!(
+            output.code != 0 && output.stderr.contains(flag),
+            "{output:?}"
+        );
+    }
+    site.ok(&backup("allowed", "nodelocal://self/shop"));
+
+    site.ok(&format!("{holdfast} setting set require_authentication 0"));
+    site.ok(&backup("private", "./new"));
 }
