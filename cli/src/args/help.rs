@@ -52,8 +52,16 @@ const GROUPS: [(&str, &[&str]); 3] = [
 ];
 
 /// The commands about access. They share a line, so that the help still fits one screen.
-const ACCESS: [&str; 8] = [
-    "login", "logout", "whoami", "user", "role", "token", "store", "audit",
+const ACCESS: [&str; 9] = [
+    "login",
+    "logout",
+    "whoami",
+    "user",
+    "role",
+    "token",
+    "store",
+    "audit",
+    "cluster-key",
 ];
 
 const START: &str = "\

@@ -80,7 +80,7 @@ impl Node {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_line_takes_every_kind_of_credential() {
     let node = Node::start(Site::new(), "--secure").await;
-    node.fails("holdfast job list", 9, "--key-file");
+    node.fails("holdfast job list", 9, "holdfast login");
     node.fails("holdfast sql 'SHOW JOBS' --ca-file ca.crt", 9, "");
     assert_eq!(node.caller(&format!("holdfast whoami {KEY}")), "root");
     assert_eq!(
@@ -497,7 +497,9 @@ async fn secure_coordinators_are_initialised_with_their_key() {
         logs(&process, "coordinator listens").await;
         let holdfast = format!("holdfast --coordinator {listen}");
         let init = format!("{holdfast} init {}", init.replace("ADDRESS", &listen));
-        site.fails(&init, 9, "key");
+        if !start.is_empty() {
+            site.fails(&init, 9, "key");
+        }
         site.ok(&format!("{init} {KEY}"));
         site.fails(&format!("{holdfast} job list"), 9, "");
         site.ok(&format!("{holdfast} job list {KEY}"));

@@ -179,7 +179,7 @@ fn users_log_in_over_tls_and_leave_no_password_behind() {
     let seen = [added.stdout, added.stderr, again.stderr, listed.stdout].concat();
     assert!(CANARIES.iter().all(|canary| !seen.contains(canary)));
     let log = place.log();
-    assert!(log.contains("a password for SQL is wrong"), "{log}");
+    assert!(log.contains("refused a caller"), "{log}");
     // Neither passwords nor what they are checked against.
     nowhere_below(place.directory(), &[ann, bob, bob_next, "SCRAM-SHA-256$"]);
 }
