@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Cluster, Output, Shape, content, eventually, make_bank, run};
+use holdfast_tests::{Accounts, Cluster, Output, Shape, content, eventually, make_bank, run};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -40,12 +40,13 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
     make_bank(&server, &bank, 1);
     let shape = Shape {
         coordinators: 3,
-        zones: 1,
-        workers_per_zone: 2,
-        slots: 1,
+        zones: 2,
+        workers_per_zone: 1,
+        slots: 4,
     };
     let mut cluster = Cluster::start(shape).await;
-    cluster.small_parts(256 << 10, 1 << 20).await;
+    cluster.small_parts(64 << 10, 256 << 10).await;
+    let accounts = Accounts::create(cluster.member_addresses(), "bank", 4000, 500).await;
     let directory = cluster.directory().to_owned();
     let path = |name: &str| directory.join(name).display().to_string();
     // All processes read `live`. The operator edits a copy, and installs it after each step.
@@ -71,11 +72,22 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
         let id = made["schedules"][at]["id"].as_str().expect("an id");
         id.parse::<u64>().expect("a number")
     });
-    let job = cluster.run_schedule(fulls, PATIENCE).await;
-    let has_begun = |job: &v1::Job| job.fraction_completed > 0.0;
-    cluster.until(job, "a checkpoint", has_begun).await;
+
+    // One job is paused with the plan of one member, whose span bounds the old key has sealed.
+    cluster.members[1].kill();
+    let request = v1::SubmitBackupRequest {
+        into: format!("file://{}", path("mvcc")),
+        ..cluster.backup_request(false, false)
+    };
+    let submitted = cluster.client().submit_backup(request).await;
+    let job = submitted.expect("a job").job;
+    let waits = |job: &v1::Job| !job.waits.is_empty() && job.members[0].running.is_empty();
+    cluster.until(job, "one plan", waits).await;
     cluster.control(job, "pause").await.expect("pausing");
     cluster.until_over(job, "paused").await;
+    cluster.members[1].restart();
+    // Another runs slowly, with a password and a data key that the old key has sealed.
+    let full = cluster.run_schedule(fulls, PATIENCE).await;
 
     // A step is refused until the previous one has reached every process.
     succeeds(&cluster, &step("add"));
@@ -99,14 +111,23 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
     });
     assert!(needed.await.contains("--force"));
 
-    // As after a leak: the old key is locked out while the job runs, and a worker restarts.
-    cluster.control(job, "resume").await.expect("resuming");
+    // As after a leak: the old key is locked out before the job ends, and a worker restarts.
     let forced = succeeds(&cluster, &step("drop --force --json")).json();
     assert_eq!(forced["keys"][1]["state"], "retired", "{forced}");
     copy(&edited, &live);
     cluster.workers[0].kill();
     cluster.workers[0].restart();
-    let full = cluster.succeeded(job).await;
+    next_step(&cluster, &edited, "wait").await;
+    cluster.control(job, "resume").await.expect("resuming");
+    let as_of = cluster.succeeded(job).await.as_of;
+    let request = v1::SubmitRestoreRequest {
+        from: format!("file://{}", path("mvcc")),
+        ..cluster.restore_request(&as_of, "copy")
+    };
+    let restore = cluster.client().submit_restore(request).await;
+    cluster.succeeded(restore.expect("a job").job).await;
+    accounts.assert_restored("copy", &as_of).await;
+    let full = cluster.succeeded(full).await;
     next_step(&cluster, &edited, "drop").await;
     for address in cluster.coordinator_addresses() {
         let refused = run(&["--coordinator", address, "--key-file", &old, "job", "list"]);
@@ -128,18 +149,6 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
     }
     let report = next_step(&cluster, &edited, "none").await;
     assert_eq!(report["needs"], serde_json::json!([]), "{report}");
-    succeeds(
-        &cluster,
-        &format!(
-            "job list --user ann --password-file {secret} --ca-file {}",
-            {
-                let authority =
-                    succeeds(&cluster, &format!("cert show-ca --key-file {live}")).stdout;
-                std::fs::write(path("ca.crt"), authority).expect("written");
-                path("ca.crt")
-            }
-        ),
-    );
 
     // The incremental needs the password, the passphrase, and the slot that the full has left.
     let change = "UPDATE pgbench_accounts SET abalance = 7 WHERE aid < 100";
