@@ -207,7 +207,7 @@ fn template(command: &Command) -> String {
             text.push_str(&format!("  {name:<12}{about}\n"));
         }
     }
-    text.push_str(&format!("Access:\n  {}\n", ACCESS.join(", ")));
+    text.push_str(&format!("Access: {}\n", ACCESS.join(", ")));
     format!("{text}\nOptions:\n{{options}}\n\n{START}")
 }
 

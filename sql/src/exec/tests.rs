@@ -331,7 +331,7 @@ async fn nothing_that_cannot_be_done_is_ignored() {
         );
     }
     for (sql, why) in [
-        ("ALTER JOB 1 OWNER TO ann", "no owners"),
+        ("ALTER JOB 1 OWNER TO ann", "whoever submitted it"),
         ("SHOW JOBS WITH RESOLVED TIMESTAMP", "changefeeds"),
     ] {
         let error = scene.error(sql).await;

@@ -330,7 +330,7 @@ const CANONICAL: &[(&str, &str)] = &[
     ("SELECT 1 + 2 * 3 - -4", "SELECT (1 + (2 * 3)) - (-4)"),
     (
         "SELECT a BETWEEN 1 AND 2 OR b NOT LIKE '%x'",
-        "SELECT ((a >= 1) AND (a <= 2)) OR (b NOT LIKE '%x')",
+        "SELECT (a BETWEEN 1 AND 2) OR (b NOT LIKE '%x')",
     ),
     ("EXPLAIN BACKUP INTO 'x'", "EXPLAIN BACKUP INTO 'x'"),
     ("EXPLAIN PAUSE JOB 1", "EXPLAIN PAUSE JOBS VALUES (1)"),
