@@ -1,6 +1,6 @@
 //! Changing the cluster key of a running cluster.
 
-use holdfast_client::v1;
+use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{Accounts, Cluster, Output, Shape, content, eventually, make_bank, run};
 use std::time::Duration;
