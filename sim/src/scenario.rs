@@ -172,9 +172,9 @@ impl Scenario {
             }
             Self::Zombie => {
                 // The worker gives up after three seconds, the leader after four: one that comes back in between, and one that comes too late.
-                acts.extend((0..6).map(|turn| {
-                    let pause = Duration::from_millis(if turn % 2 == 0 { 3_900 } else { 6_000 });
-                    (at(2 + 4 * turn), FaultAction::HoldBusiestWorker(pause))
+                acts.extend((0..9).map(|turn| {
+                    let pause = Duration::from_millis(if turn % 3 == 0 { 3_900 } else { 5_000 });
+                    (at(2 + 3 * turn), FaultAction::HoldBusiestWorker(pause))
                 }));
             }
             Self::WorkersDie | Self::Localities => {
