@@ -332,14 +332,14 @@ fn chains_of_operators_are_bounded() {
         let error = run_with(&format!("SELECT {}", chain(100_000)), &[]).expect_err(link);
         assert_eq!(error.state, "54001", "{link}");
         // Chains inside each other add up.
-        let nested = format!("SELECT ({}){}", chain(600), link.repeat(600));
+        let nested = format!("SELECT ({}){}", chain(200), link.repeat(200));
         assert_eq!(parse(&nested).expect_err(link).state, "54001", "{link}");
         // Chains beside each other do not.
-        let beside = format!("SELECT coalesce({0}, {0}), {0}", chain(600));
+        let beside = format!("SELECT coalesce({0}, {0}), {0}", chain(200));
         assert!(parse(&beside).is_ok(), "{link}");
     }
-    let sum = run_with(&format!("SELECT 0{}", " + 1".repeat(200)), &[]);
-    assert_eq!(sum.expect("a sum").rows, [[Value::Int(200)]]);
+    let sum = run_with(&format!("SELECT 0{}", " + 1".repeat(100)), &[]);
+    assert_eq!(sum.expect("a sum").rows, [[Value::Int(100)]]);
 }
 
 #[test]

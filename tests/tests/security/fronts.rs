@@ -397,10 +397,14 @@ async fn every_statement_is_held_to_the_roles_of_its_session() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 
-    // The longest expression fits the coordinator's stack.
-    let sum = |terms: usize| format!("SELECT 0{}", " + 1".repeat(terms));
-    let script = format!("{}; EXPLAIN {}; {}", sum(100_000), sum(1000), sum(1000));
-    assert!(run("none", &script).ends_with("\n1000"));
+    // The deepest expression fits the coordinator's stack, and a longer one is refused.
+    let sum = |terms: usize| format!("0{}", " + 1".repeat(terms));
+    let deepest = format!("{}{}{}", "abs(".repeat(60), sum(256), ")".repeat(60));
+    let script = format!(
+        "SELECT {}; EXPLAIN SELECT {deepest}; SELECT {deepest}",
+        sum(100_000)
+    );
+    assert!(run("none", &script).ends_with("\n256"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

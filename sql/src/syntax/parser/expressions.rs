@@ -9,7 +9,8 @@ use crate::syntax::token::TokenKind;
 
 /// The most operators that may be applied to each other's results. A chain such as `1 + 1 + 1`
 /// is parsed in a loop, but evaluating, printing and dropping it recurse once per operator.
-const MAX_CHAIN: usize = 1000;
+/// An unoptimised build needs about 10 KiB of stack for each.
+const MAX_CHAIN: usize = 256;
 
 impl Parser<'_> {
     /// An expression.
