@@ -480,35 +480,7 @@ impl ControlApi for FakeCluster {
         &self,
         request: v1::ListBackupsRequest,
     ) -> Result<v1::ListBackupsResponse, Fault> {
-        let backups = |end: &str, count: u32| {
-            let backup = |number| v1::Backup {
-                id: format!("{end}/{number}"),
-                end: end.to_owned(),
-                revision_start: match number {
-                    0 => String::new(),
-                    _ => "2026-11-23T19:08:00Z".to_owned(),
-                },
-                ..v1::Backup::default()
-            };
-            let all = (0..count).map(backup);
-            all.filter(|_| request.backups).collect()
-        };
-        let chain = |subdir: &str, end: &str| v1::Chain {
-            subdir: subdir.to_owned(),
-            end: end.to_owned(),
-            layers: 1,
-            start: end.to_owned(),
-            kept: "no schedule removes it".to_owned(),
-            backups: backups(end, 30),
-            options: [("description".to_owned(), "weekly".to_owned())].into(),
-            ..v1::Chain::default()
-        };
-        Ok(v1::ListBackupsResponse {
-            chains: vec![
-                chain("2026/11/24-190800.00", "2026-11-24T19:08:00Z"),
-                chain("2026/11/23-190800.00", "2026-11-23T20:08:00Z"),
-            ],
-        })
+        Ok(stock::chains(&request))
     }
 
     async fn show_backup(&self, _: v1::ShowBackupRequest) -> Result<v1::ShowBackupResponse, Fault> {
@@ -516,20 +488,7 @@ impl ControlApi for FakeCluster {
     }
 
     async fn cluster_status(&self) -> Result<v1::ClusterStatusResponse, Fault> {
-        Ok(v1::ClusterStatusResponse {
-            cluster_id: "c".to_owned(),
-            node: 1,
-            leader: 2,
-            version: "x".to_owned(),
-            settings: [("part_size".to_owned(), 5), ("max_jobs".to_owned(), 6)].into(),
-            workers: vec![v1::Worker {
-                id: "w0".to_owned(),
-                locality: "zone=a,rack=1".to_owned(),
-                slots: 4,
-                ..v1::Worker::default()
-            }],
-            ..v1::ClusterStatusResponse::default()
-        })
+        Ok(stock::status())
     }
 
     async fn init_cluster(
@@ -612,25 +571,11 @@ impl ControlApi for FakeCluster {
         Ok(v1::ListAllowedStoresResponse { stores })
     }
 
-    /// The log has the entries 1 to 2500.
     async fn list_audit(
         &self,
         request: v1::ListAuditRequest,
     ) -> Result<v1::ListAuditResponse, Fault> {
-        let end = if request.before == 0 {
-            2501
-        } else {
-            request.before
-        };
-        let first = end.saturating_sub(request.limit.into()).max(1);
-        let entries = (first..end).rev().map(|id| v1::AuditEntry {
-            id,
-            ..v1::AuditEntry::default()
-        });
-        Ok(v1::ListAuditResponse {
-            entries: entries.collect(),
-            next: if first == 1 { 0 } else { first },
-        })
+        Ok(stock::audit_page(&request))
     }
 
     async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {

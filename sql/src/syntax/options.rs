@@ -339,3 +339,25 @@ pub(crate) fn all() -> [&'static OptionTable; 9] {
         &MEMBER,
     ]
 }
+
+#[cfg(test)]
+mod table_tests {
+    #[test]
+    fn the_tables_of_options_hold_each_name_once() {
+        for table in options::all() {
+            let mut names: Vec<&str> = table.options.iter().map(|option| option.name).collect();
+            names.extend(table.aliases.iter().map(|(from, _)| *from));
+            names.extend(table.refused.iter().map(|refused| refused.name));
+            let count = names.len();
+            names.sort_unstable();
+            names.dedup();
+            assert_eq!(names.len(), count, "{names:?}");
+            for (_, to) in table.aliases {
+                assert!(
+                    table.options.iter().any(|option| option.name == *to),
+                    "{to}"
+                );
+            }
+        }
+    }
+}
