@@ -344,7 +344,7 @@ pub(crate) fn all() -> [&'static OptionTable; 9] {
 mod table_tests {
     #[test]
     fn the_tables_of_options_hold_each_name_once() {
-        for table in options::all() {
+        for table in super::all() {
             let mut names: Vec<&str> = table.options.iter().map(|option| option.name).collect();
             names.extend(table.aliases.iter().map(|(from, _)| *from));
             names.extend(table.refused.iter().map(|refused| refused.name));
