@@ -1,4 +1,4 @@
-//! Compiles the protocol files with protox: no `protoc` on the machine is needed.
+//! Compiles the protocol files with protox, so that `protoc` is not needed.
 
 #![allow(
     clippy::disallowed_methods,

@@ -50,9 +50,9 @@ pub(crate) use words::{
 use clap::{Args, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 
-/// Where coordinators listen unless told otherwise.
+/// The default listen address of coordinators.
 pub(crate) const DEFAULT_COORDINATOR: &str = "127.0.0.1:7420";
-/// Where mvcc members listen unless told otherwise.
+/// The default listen address of mvcc members.
 pub(crate) const DEFAULT_MEMBER: &str = "127.0.0.1:7430";
 
 /// Backs up PostgreSQL servers and restores them, alone or with a cluster
@@ -66,7 +66,7 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
-    /// Reads a command line, which begins with the program's name.
+    /// Parses a command line that begins with the program name.
     pub(crate) fn read(
         arguments: impl IntoIterator<Item: Into<OsString> + Clone>,
     ) -> Result<Self, clap::Error> {
@@ -77,7 +77,7 @@ impl Cli {
 
 #[derive(Debug, Args)]
 pub(crate) struct Globals {
-    /// Coordinators to talk to; the next is tried when one does not answer. 127.0.0.1:7420 if left out
+    /// Coordinators to connect to, tried in order until one answers. Default: 127.0.0.1:7420
     #[arg(
         long,
         global = true,
@@ -87,7 +87,7 @@ pub(crate) struct Globals {
     )]
     pub(crate) coordinator: Vec<String>,
 
-    /// Print JSON instead of text: one document, or one a line for watches
+    /// Print JSON instead of text: one document, or one per line when watching
     #[arg(long, global = true)]
     pub(crate) json: bool,
 
@@ -103,50 +103,50 @@ pub(crate) enum Command {
     /// Restore databases or tables
     #[command(after_help = help::RESTORE)]
     Restore(RestoreArgs),
-    /// Look at what a collection holds, and remove what is old
+    /// Inspect the backups in a collection, and remove old ones
     #[command(arg_required_else_help = true, after_help = help::BACKUPS)]
     Backups(BackupsArgs),
-    /// List what a collection holds
+    /// List the backups in a collection
     #[command(hide = true, aliases = ["list", "ls"])]
     Snapshots(ListArgs),
     /// Read every object of a backup and compare it with its digest
     #[command(alias = "check", after_help = help::VERIFY)]
     Verify(VerifyArgs),
-    /// Which keys open an encrypted chain
+    /// Manage the keys of an encrypted chain
     #[command(subcommand, alias = "key")]
     Keys(KeysCommand),
     /// Run a coordinator, a worker, or both
     Start(StartArgs),
-    /// The configuration file of `start`
+    /// Check the configuration file of `start`
     #[command(subcommand, after_help = help::CONFIG)]
     Config(ConfigCommand),
-    /// Give new coordinators their identity, or make a cluster key
+    /// Initialise new coordinators, or create a cluster key
     Init(InitArgs),
     /// Create and list certificates
     #[command(subcommand, alias = "certs", after_help = help::CERT)]
     Cert(CertCommand),
-    /// Show the cluster, and until when each source is protected
+    /// Show the cluster, and up to when each source is protected
     Status {
         /// Show instead who still comes without credentials, and which coordinators are open
         #[arg(long)]
         security: bool,
     },
-    /// Show what needs a person, and what helps
+    /// Show problems that need attention, and their remedies
     #[command(after_help = help::HEALTH)]
     Health(HealthArgs),
     /// Register the databases to protect
     #[command(subcommand, alias = "sources", after_help = help::SOURCE)]
     Source(SourceCommand),
-    /// Back up again and again
+    /// Manage recurring backups
     #[command(subcommand, alias = "schedules", after_help = help::SCHEDULE)]
     Schedule(ScheduleCommand),
-    /// Look at jobs and control them
+    /// Inspect and control jobs
     #[command(subcommand, alias = "jobs")]
     Job(JobCommand),
-    /// What keeps history from being discarded by sources
+    /// Manage the holds that retain history on sources
     #[command(subcommand, alias = "holds")]
     Hold(HoldCommand),
-    /// Stored URIs of stores: external connections
+    /// Manage external connections (stored URIs of stores)
     #[command(subcommand, alias = "connections")]
     Connection(ConnectionCommand),
     /// Log in with a password, and keep a token in a profile
@@ -175,20 +175,20 @@ pub(crate) enum Command {
     /// Add, remove and list coordinators
     #[command(subcommand, alias = "members")]
     Member(MemberCommand),
-    /// List workers, and take missing ones off the list
+    /// List workers, and remove missing ones
     #[command(subcommand, alias = "workers")]
     Worker(WorkerCommand),
     /// Change the cluster key while the cluster runs
     ClusterKey(ClusterKeyArgs),
-    /// Cluster settings
+    /// Show and change cluster settings
     #[command(subcommand, alias = "settings")]
     Setting(SettingCommand),
     /// Run SQL statements, as psql would on a coordinator
     Sql {
-        /// The statements; read from stdin if left out
+        /// The statements to run; read from stdin if omitted
         #[arg(value_name = "STATEMENTS", conflicts_with = "execute")]
         statements: Option<String>,
-        /// The same; may be repeated
+        /// The statements to run; may be repeated
         #[arg(
             short = 'e',
             long = "execute",
@@ -197,7 +197,7 @@ pub(crate) enum Command {
             value_name = "STATEMENTS"
         )]
         execute: Vec<String>,
-        /// The source of statements that name none
+        /// The default source for statements that do not name one
         #[arg(long, value_name = "NAME", default_value = "")]
         source: String,
     },
@@ -206,13 +206,13 @@ pub(crate) enum Command {
     /// Serve and use members of the embedded store
     #[command(subcommand)]
     Mvcc(MvccCommand),
-    /// Run the simulator, holdfast-sim, that stands beside this binary
+    /// Run the simulator, holdfast-sim, from this binary's directory
     Sim {
-        /// Passed to holdfast-sim as they are
+        /// Arguments passed unchanged to holdfast-sim
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
-    /// Measure this machine
+    /// Run benchmarks on this machine
     #[command(subcommand)]
     Bench(BenchCommand),
     /// Print a completion script for a shell
@@ -222,7 +222,7 @@ pub(crate) enum Command {
     },
     /// Write the manual pages into a directory
     Man {
-        /// The directory; made if it is not there
+        /// The output directory; created if it does not exist
         #[arg(value_hint = clap::ValueHint::DirPath)]
         directory: String,
     },

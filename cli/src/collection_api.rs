@@ -1,4 +1,5 @@
-//! Who answers what concerns a collection alone: a cluster, or this process, which needs nothing but the collection.
+//! Routes requests that concern only a collection: to a cluster, or to this process, which needs
+//! only the collection.
 
 use holdfast_client::{ControlApi, GrpcClient};
 use holdfast_types::Fault;
@@ -15,7 +16,8 @@ pub(crate) enum CollectionApi {
 }
 
 impl CollectionApi {
-    /// A cluster knows connections, holds and schedules, so it is asked if there is one, unless `local` asks for this process.
+    /// Uses the cluster if there is one, because it knows the connections, holds and schedules.
+    /// `local` forces the use of this process.
     pub(crate) async fn choose(
         context: &Context,
         collection: &[CollectionArg],
@@ -33,7 +35,7 @@ impl CollectionApi {
         Ok(Self::Here(Box::new(cluster)))
     }
 
-    /// What can be asked of it.
+    /// Returns the control API.
     pub(crate) fn api(&self) -> &dyn ControlApi {
         match self {
             Self::Cluster(client) => client,
@@ -41,7 +43,7 @@ impl CollectionApi {
         }
     }
 
-    /// Adds to the error of a change how to make it where there is no cluster.
+    /// Adds a hint to the error of a change that explains how to make the change without a cluster.
     pub(crate) fn with_way_out(&self, context: &Context, fault: Fault) -> Fault {
         match self {
             Self::Cluster(_) => context.with_way_out(
@@ -52,7 +54,7 @@ impl CollectionApi {
         }
     }
 
-    /// The URIs of a collection, for whoever answers.
+    /// Returns the collection's URIs in the form that the cluster or this process needs.
     pub(crate) fn uris(
         &self,
         context: &Context,
@@ -64,7 +66,7 @@ impl CollectionApi {
         }
     }
 
-    /// Ends what was started for the question.
+    /// Stops and removes the local cluster, if one was started.
     pub(crate) async fn end(self, context: &Context) {
         if let Self::Here(cluster) = self {
             cluster.stop().await.remove(&context.env).await;

@@ -1,4 +1,4 @@
-//! The arguments of the process, with a configuration file behind them.
+//! Combines the process's arguments with a configuration file.
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
@@ -11,9 +11,10 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::typed_line;
 
-/// Reads the arguments. If they name a configuration file, they and the environment win over it. An error is printed.
+/// Parses the arguments. If they name a configuration file, they and the environment override it.
+/// Prints any error.
 pub(crate) fn read(arguments: &[OsString]) -> Result<Cli, Exit> {
-    // What is missing may be in the file.
+    // Missing arguments may be in the file.
     let lenient = Cli::command().ignore_errors(true);
     let given = lenient.try_get_matches_from(arguments).ok();
     let start = given.as_ref().and_then(|it| it.subcommand_matches("start"));

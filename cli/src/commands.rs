@@ -1,4 +1,4 @@
-//! One file a command, or a family of commands.
+//! The commands, with one module for each command or family of commands.
 
 mod about;
 mod access;
@@ -35,7 +35,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::server_address::ProcessEnvironment;
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fault> {
     match command {
         Command::Start(arguments) => start::run(context, arguments).await,
@@ -86,7 +86,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
     }
 }
 
-/// A collection's URI as it may be shown: without what could be secret in it.
+/// Returns a collection's URI for display, without anything that might be secret.
 fn place_of(uri: &str) -> String {
     match uri.parse::<Reference>() {
         Ok(Reference::Store(uri)) => uri.to_string(),
@@ -97,7 +97,8 @@ fn place_of(uri: &str) -> String {
     }
 }
 
-/// A collection as it is typed: a directory by its path, a store by its URI with what is secret redacted.
+/// Formats a collection as a user would type it: a directory as its path, a store as its URI with
+/// secrets redacted.
 fn typed_collection(uri: &str) -> String {
     match uri.parse::<Reference>() {
         Ok(Reference::Store(uri)) if uri.scheme() == Scheme::File => uri.place().to_owned(),
@@ -106,12 +107,13 @@ fn typed_collection(uri: &str) -> String {
     }
 }
 
-/// An optional argument as the protocol has it: empty if left out.
+/// Converts an optional argument to its protocol form, which is empty if the argument was omitted.
 fn shown(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 
-/// Shows the instant that a typed time means, in the time zone of this machine and with its offset.
+/// Prints the instant that a typed time resolves to, in this machine's time zone and with its
+/// offset.
 fn tell_time(context: &Context, what: &str, time: Option<AsOf>) {
     let now = context.env.clock.now();
     if let Some(Ok(at)) = time.map(|time| time.instant(now)) {
@@ -129,7 +131,8 @@ fn wire_target(target: &TargetArgs) -> Result<v1::Target, Fault> {
     })
 }
 
-/// A table as `pg_dump` names it, `orders` or `public.orders`, with its database. One that has its database already stays.
+/// Qualifies a `pg_dump`-style table name, `orders` or `public.orders`, with its database. A name
+/// that already includes the database is unchanged.
 fn table_in(database: &str, table: &str) -> String {
     let parts: Vec<&str> = table.split('.').collect();
     match parts.as_slice() {
@@ -140,7 +143,8 @@ fn table_in(database: &str, table: &str) -> String {
     }
 }
 
-/// Members, as they were written, or the only one by its address; `password` is that of members which have none of their own.
+/// Parses the named members, or the address of the only member. `password` applies to members that
+/// have none of their own.
 fn read_members(
     context: &Context,
     members: &[RawAddress],
@@ -161,7 +165,8 @@ fn read_members(
     Ok(members)
 }
 
-/// The kind of a source: as it was said, and what its members' addresses are.
+/// Returns the kind of a source, as given or else as inferred from the addresses. Fails if a
+/// member's address is of another kind.
 fn kind_of(said: Option<&str>, members: &[MemberAddress]) -> Result<SourceKind, Fault> {
     let said = said.map(str::parse::<SourceKind>).transpose()?;
     let first = members.first().map(|member| member.server.kind);
@@ -181,7 +186,7 @@ fn kind_of(said: Option<&str>, members: &[MemberAddress]) -> Result<SourceKind, 
     }
 }
 
-/// The one of a list that was named, or all of it.
+/// Returns the items with the given name, or the whole list if there is no name.
 fn only<T>(
     all: Vec<T>,
     what: &str,

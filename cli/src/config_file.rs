@@ -1,4 +1,5 @@
-//! The configuration file of `holdfast start`, in TOML. Its keys are the flags of that command, as clap defines them: a new flag is a new key.
+//! The TOML configuration file of `holdfast start`. Its keys are that command's flags as clap
+//! defines them, so every new flag is also a new key.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, Args, Command};
@@ -15,16 +16,16 @@ use toml::de::{DeTable, DeValue};
 use crate::args::{Cli, StartArgs};
 use crate::typed_line;
 
-/// The one flag that is no key: it names the file.
+/// The only flag that is not a key, because it names the file.
 const CONFIG: &str = "config";
-/// Quotation marks of word processors.
+/// The curly quotation marks that word processors insert.
 const CURLY: [char; 7] = ['“', '”', '„', '‘', '’', '«', '»'];
 
 /// A configuration file.
 #[derive(Debug)]
 pub(crate) struct ConfigFile {
     settings: Vec<ConfigEntry>,
-    /// What cannot be understood, by lines.
+    /// The parse errors, ordered by line.
     errors: Vec<ConfigError>,
 }
 
@@ -35,20 +36,20 @@ struct ConfigEntry {
     /// The argument's id.
     id: String,
     place: TextPosition,
-    /// The same on the command line.
+    /// The equivalent command line arguments.
     arguments: Vec<String>,
 }
 
 /// An error in a configuration file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct ConfigError {
-    /// `None` if it is about the file as a whole.
+    /// `None` if the error concerns the whole file.
     #[serde(flatten)]
     place: Option<TextPosition>,
     message: String,
 }
 
-/// A line, and a character in it, both from 1.
+/// A line and a character column, both counted from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 struct TextPosition {
     line: usize,
@@ -56,7 +57,7 @@ struct TextPosition {
 }
 
 impl TextPosition {
-    /// Where a byte of a text is.
+    /// Returns the position of a byte offset in `text`.
     fn of(text: &str, byte: usize) -> Self {
         let before = text.get(..byte).unwrap_or(text);
         let line = before.rsplit('\n').next().unwrap_or_default();
@@ -68,7 +69,7 @@ impl TextPosition {
 }
 
 impl ConfigError {
-    /// An error that is about the whole file.
+    /// Creates an error that concerns the whole file.
     pub(crate) fn whole(message: String) -> Self {
         Self {
             place: None,
@@ -76,7 +77,7 @@ impl ConfigError {
         }
     }
 
-    /// With the file and the place, as compilers write it.
+    /// Formats the error with its file and position, as compilers do.
     pub(crate) fn in_file(&self, file: &str) -> String {
         match self.place {
             Some(TextPosition { line, column }) => {
@@ -88,7 +89,7 @@ impl ConfigError {
 }
 
 impl ConfigFile {
-    /// Reads a file. What is wrong in it is told by [`ConfigFile::complete`].
+    /// Reads a file. [`ConfigFile::complete`] reports the errors in it.
     pub(crate) fn read(path: &str) -> Result<Self, Fault> {
         let name = format!("the configuration file {path}");
         let bytes = std::fs::read(path).map_err(|error| {
@@ -98,7 +99,7 @@ impl ConfigFile {
         Ok(Self::parse(&decode_text(&name, bytes)?, directory))
     }
 
-    /// Reads the text of a file. Relative paths in it are relative to the directory.
+    /// Parses the text of a file. Relative paths in it are resolved against `directory`.
     fn parse(text: &str, directory: &Path) -> Self {
         let start = StartArgs::augment_args(Command::new("start"));
         let (table, broken) = DeTable::parse_recoverable(text);
@@ -136,18 +137,19 @@ impl ConfigFile {
                 }),
             }
         }
-        // What cannot be parsed is followed by errors that mean nothing.
+        // Keep one error per line, because a parse error causes meaningless follow-up errors.
         errors.sort_by_key(|error| error.place.map(|place| place.line));
         errors.dedup_by_key(|error| error.place.map(|place| place.line));
         settings.sort_by_key(|setting| setting.place);
         Self { settings, errors }
     }
 
-    /// What the arguments of the process and the file say together. The file says nothing of arguments that are given elsewhere, which `is_given` knows by
-    /// their ids.
+    /// Merges the process's arguments with the file. The file is ignored for arguments that are
+    /// given elsewhere, which `is_given` identifies by id.
     ///
     /// # Errors
-    /// Everything that is wrong in the file, and that contradicts. What is wrong without the file ends the process, as clap does.
+    /// All errors and conflicts in the file. An error that is independent of the file exits the
+    /// process, as clap does.
     pub(crate) fn complete(
         mut self,
         arguments: &[OsString],
@@ -170,7 +172,7 @@ impl ConfigFile {
             let mut settings = self.settings.iter();
             match error.kind() {
                 ErrorKind::ArgumentConflict => {
-                    // The later one of two that exclude each other.
+                    // Blame the later of two mutually exclusive settings.
                     if let Some(index) = settings.rposition(|it| named.contains(&it.key)) {
                         let setting = self.settings.remove(index);
                         errors.push(self.conflict(&setting, &named));
@@ -179,7 +181,7 @@ impl ConfigFile {
                     }
                 }
                 ErrorKind::MissingRequiredArgument => {
-                    // What one of two needs that exclude each other may not be needed.
+                    // The requirements of two mutually exclusive settings may not apply.
                     self.settings.retain(|it| !exclusive.contains(&it.key));
                     errors.extend(unmet(arguments, &self.settings, &named));
                 }
@@ -194,7 +196,8 @@ impl ConfigFile {
         Err(errors)
     }
 
-    /// A setting that is in a conflict. `named` is one argument and behind it those that it excludes, in the file or among the flags.
+    /// Builds the error for a conflicting setting. `named` is one argument followed by those that
+    /// it excludes, from the file or the flags.
     fn conflict(&self, setting: &ConfigEntry, named: &[String]) -> ConfigError {
         let others = match named {
             [one, excluded @ ..] if *one == setting.key => excluded,
@@ -219,7 +222,7 @@ impl ConfigEntry {
     }
 }
 
-/// The settings that need one of these flags, which are missing.
+/// Returns an error for each setting that requires one of the `missing` flags.
 fn unmet(arguments: &[OsString], settings: &[ConfigEntry], missing: &[String]) -> Vec<ConfigError> {
     let lacks = |settings: &[ConfigEntry]| {
         let error = parse_with(arguments, settings).err();
@@ -243,7 +246,8 @@ fn parse_with(arguments: &[OsString], settings: &[ConfigEntry]) -> Result<Cli, c
     Cli::read(arguments.iter().cloned().chain(of_file.map(OsString::from)))
 }
 
-/// The keys of a table with their places and values. Those of tables in it are written `table.key`.
+/// Returns the keys of a table with their offsets and values. Keys of nested tables are written as
+/// `table.key`.
 fn entries<'a, 'i>(
     table: &'a DeTable<'i>,
     before: &str,
@@ -283,7 +287,7 @@ fn unknown(start: &Command, key: &str) -> String {
     }
 }
 
-/// A value as arguments, or why the key cannot have it.
+/// Converts a value to arguments, or returns why it is invalid for the key.
 fn read_value(
     start: &Command,
     arg: &Arg,
@@ -316,7 +320,7 @@ fn read_value(
     }
 }
 
-/// Whether clap's error is about several arguments, and not about the value of one.
+/// Returns whether clap's error concerns several arguments rather than the value of one.
 fn is_contradiction(error: &clap::Error) -> bool {
     matches!(
         error.kind(),
@@ -324,7 +328,7 @@ fn is_contradiction(error: &clap::Error) -> bool {
     )
 }
 
-/// Why clap does not take a value.
+/// Returns the reason why clap rejects a value.
 fn reason(error: &clap::Error) -> String {
     let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let value = text(ContextKind::InvalidValue);
@@ -335,12 +339,12 @@ fn reason(error: &clap::Error) -> String {
     }
 }
 
-/// A value with its path, if it has one, as seen from the directory of the file.
+/// Resolves the path in a value, if there is one, against the directory of the file.
 fn absolute(arg: &Arg, value: String, directory: &Path) -> String {
     let names = arg.get_value_names().unwrap_or_default();
     let form = names.first().map_or("", |name| name.as_str());
     let from_here = |path: &str| directory.join(path).to_string_lossy().into_owned();
-    // What lacks its path is left for clap to refuse.
+    // Leave a value without a path for clap to reject.
     let has_path = |path: &str| !path.is_empty() && !path.starts_with('@');
     match (form, value.split_once('=')) {
         ("DIR" | "FILE", _) if !value.is_empty() && value != "-" => from_here(&value),
@@ -351,7 +355,7 @@ fn absolute(arg: &Arg, value: String, directory: &Path) -> String {
     }
 }
 
-/// The flags that clap's error names in this part, without their dashes.
+/// Returns the flags in one context field of clap's error, without their dashes.
 fn flags(error: &clap::Error, kind: ContextKind) -> Vec<String> {
     let texts = match error.get(kind) {
         Some(ContextValue::String(text)) => std::slice::from_ref(text),
@@ -378,7 +382,7 @@ mod tests {
         ConfigFile::parse(text, Path::new("/etc/holdfast"))
     }
 
-    /// What `holdfast start` with these flags and a file of this text is told.
+    /// Returns the arguments that `holdfast start` gets from these flags and a file with this text.
     fn start(text: &str, flags: &[&str]) -> Result<StartArgs, Vec<String>> {
         let arguments = ["holdfast", "start"].iter().chain(flags);
         let arguments: Vec<OsString> = arguments.map(OsString::from).collect();
@@ -397,7 +401,7 @@ mod tests {
         let arguments = start(EXAMPLE, &[]).expect("no errors");
         assert!(arguments.single);
         assert_eq!(arguments.data_dir.as_deref(), Some("/var/lib/holdfast"));
-        // A key is `#key = value`; what explains it begins with a blank.
+        // A key is written `#key = value`. Explanatory comments begin with a space.
         let is_key = |line: &str| line.starts_with(|letter: char| letter.is_ascii_lowercase());
         let lines = EXAMPLE.lines().map(|line| match line.strip_prefix('#') {
             Some(key) if is_key(key) => key,

@@ -1,4 +1,4 @@
-//! What every command is given.
+//! The context that every command receives.
 
 use holdfast_client::GrpcClient;
 use holdfast_env::Env;
@@ -10,17 +10,17 @@ use crate::credentials::Connector;
 use crate::output::Output;
 use crate::server_identity::is_this_machine;
 
-/// How long a coordinator of this machine may take to accept a connection.
+/// The timeout for connecting to a coordinator on this machine.
 const ACCEPTS_WITHIN: Duration = Duration::from_secs(1);
 
-/// What is known of the cluster before it is asked.
+/// Whether a cluster is expected, before any connection attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cluster {
     /// An option or the environment names its coordinators.
     Named,
-    /// Nothing is said: there may be one on this machine.
+    /// No coordinator is named, but one may run on this machine.
     Possible,
-    /// The name is empty: there is none.
+    /// The coordinator is set to the empty string, so there is no cluster.
     Absent,
 }
 
@@ -29,11 +29,11 @@ enum Cluster {
 pub(crate) enum AccessMode {
     Read,
     Write,
-    /// What only a cluster can do.
+    /// An operation that requires a cluster.
     OfCluster,
 }
 
-/// The outside world, how to print, and whom to ask.
+/// The environment, the output format and the coordinators to contact.
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
     pub(crate) env: Env,
@@ -47,7 +47,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// A context with the coordinators that an option or the environment names, or with the one that would be on this machine.
+    /// Creates a context with the coordinators that an option or the environment names, or else
+    /// with the default address on this machine.
     pub(crate) fn new(env: Env, output: Output, named: Vec<String>) -> Self {
         let (coordinators, cluster) = match named.as_slice() {
             [] => (vec![DEFAULT_COORDINATOR.to_owned()], Cluster::Possible),
@@ -95,13 +96,14 @@ impl Context {
         self.connector.as_ref().is_ok_and(|it| it.has_identity)
     }
 
-    /// A client of the cluster.
+    /// Creates a client for the cluster.
     pub(crate) fn client(&self) -> Result<GrpcClient, Fault> {
         self.connector.clone()?.client(&self.coordinators)
     }
 
-    /// Whether there is no cluster to ask. Where none was named, and none answers on this machine, a collection is read without one. It is not changed:
-    /// the coordinator may be down for a moment, and its cluster at work in the collection.
+    /// Returns whether to work without a cluster. If none was named and none answers on this
+    /// machine, a collection may be read without one, but not changed. The coordinator may be down
+    /// only briefly while its cluster works in the collection.
     pub(crate) async fn is_without_cluster(&self, access: AccessMode) -> bool {
         match (self.cluster, access) {
             (_, AccessMode::OfCluster) | (Cluster::Named, _) => return false,
@@ -120,7 +122,7 @@ impl Context {
         true
     }
 
-    /// Adds a way out to an error that comes of there being no cluster.
+    /// Adds a hint to an error that results from there being no cluster.
     pub(crate) fn with_way_out(&self, fault: Fault, way_out: &str) -> Fault {
         let is_absent = match self.cluster {
             Cluster::Named => false,
@@ -137,7 +139,8 @@ impl Context {
         fault.hint(hint)
     }
 
-    /// The URIs of a collection for the cluster. Its processes read a path on their own machines: that is said where they are elsewhere.
+    /// Returns the URIs of a collection for the cluster. Its processes resolve a path on their own
+    /// machines, so this prints a note if they are remote.
     pub(crate) fn cluster_uris(&self, collection: &[CollectionArg]) -> Result<Vec<String>, Fault> {
         let is_elsewhere = !self.coordinators.iter().all(|address| is_here(address));
         let mut uris = Vec::with_capacity(collection.len());
@@ -154,7 +157,7 @@ impl Context {
     }
 }
 
-/// Whether an address leads to this machine.
+/// Returns whether an address refers to this machine.
 fn is_here(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     is_this_machine(host.trim_start_matches('[').trim_end_matches(']'))
@@ -168,7 +171,7 @@ mod tests {
     use std::io;
     use std::sync::Arc;
 
-    /// A machine on which a coordinator listens, or none.
+    /// A machine with or without a listening coordinator.
     #[derive(Debug)]
     struct Machine {
         has_coordinator: bool,

@@ -1,5 +1,6 @@
-//! `holdfast demo`: a cluster on this machine backs up, pauses, loses a worker and its leader, goes on, restores an instant, and is
-//! compared with the source's own history. It leaves nothing behind, however it ends.
+//! `holdfast demo`: a cluster on this machine backs up, pauses, loses a worker and its leader,
+//! resumes, and restores a point in time. The result is compared with the source's own history. The
+//! demo leaves nothing behind, however it ends.
 
 mod bank;
 mod child_node;
@@ -21,7 +22,7 @@ use report::DemoReport;
 pub(crate) use thread_node::{Start, ThreadNode};
 
 pub(crate) async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, Fault> {
-    // What a node says while it is being killed would drown the story; HOLDFAST_LOG brings it back.
+    // The log output of killed nodes would drown the demo's own. HOLDFAST_LOG enables it again.
     init_logging(LogFormat::Text, "off");
     let directory = tempfile::Builder::new()
         .prefix("holdfast-demo-")
@@ -41,7 +42,7 @@ pub(crate) async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, 
     }
 }
 
-/// Everything of the demo's world is gone when this returns, also when it was interrupted.
+/// Runs the demo. All of its nodes are gone when this returns, even after an interrupt.
 async fn told(context: &Context, arguments: &DemoArgs, directory: &Path) -> Result<Exit, Fault> {
     let mut report = DemoReport::new(context);
     let telling = Box::pin(script::tell(context, arguments, directory, &mut report));
@@ -59,12 +60,12 @@ async fn told(context: &Context, arguments: &DemoArgs, directory: &Path) -> Resu
     }
 }
 
-/// Something of this machine does not work.
+/// Builds the error for a failed operation on this machine.
 fn broken(what: &str, error: &dyn std::fmt::Display) -> Fault {
     Fault::new(ErrorCode::Unavailable, format!("cannot {what}: {error}"))
 }
 
-/// What must not be is.
+/// Builds the error for a violated expectation.
 fn wrong(what: impl Into<String>) -> Fault {
     Fault::new(ErrorCode::Internal, what)
 }

@@ -4,35 +4,36 @@ use holdfast_client::Level;
 use holdfast_types::{ErrorCode, Fault};
 use std::process::ExitCode;
 
-/// How the process ends.
+/// The exit code of the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// Done.
+    /// Success.
     Ok = 0,
     /// The job or the command failed.
     Failed = 1,
-    /// The arguments are wrong. Also what clap ends with.
+    /// The arguments are invalid. clap also exits with this code.
     Usage = 2,
-    /// What was named does not exist.
+    /// The named object does not exist.
     NotFound = 3,
-    /// Legal, but not in the present state, or against the rules of chains.
+    /// The request is valid, but the current state or the rules of chains forbid it.
     Precondition = 4,
-    /// Nobody could be reached, or the outcome is not known. Worth another try.
+    /// No server was reachable, or the outcome is unknown. A retry may succeed.
     Unavailable = 5,
     /// Stored bytes are damaged.
     Corrupted = 6,
     /// A disk or store is full.
     StorageFull = 7,
-    /// The job succeeded, and something is missing; or `holdfast health` found something that needs a person.
+    /// The job succeeded but something is missing, or `holdfast health` found something that needs
+    /// attention.
     Problems = 8,
     /// The caller is not authenticated, or lacks a right.
     Denied = 9,
-    /// Ctrl-C while waiting for a job. The job goes on.
+    /// Ctrl-C while waiting for a job. The job continues.
     Interrupted = 130,
 }
 
 impl Exit {
-    /// The exit code for a fault.
+    /// Returns the exit code for an error.
     pub(crate) fn of(fault: &Fault) -> Self {
         match fault.code {
             ErrorCode::InvalidArgument => Self::Usage,
@@ -56,7 +57,8 @@ impl Exit {
         }
     }
 
-    /// The exit code that Nagios and its like expect of a plugin: 0 OK, 1 WARNING, 2 CRITICAL.
+    /// Returns the exit code that Nagios and similar tools expect of a plugin: 0 OK, 1 WARNING, 2
+    /// CRITICAL.
     pub(crate) fn of_plugin(worst: Option<Level>) -> Self {
         match worst {
             None => Self::Ok,
@@ -65,7 +67,8 @@ impl Exit {
         }
     }
 
-    /// The exit code for a job that ended with this fault: what tells of the data is passed on, all else is a failed job.
+    /// Returns the exit code for a job that ended with this error. Corruption and full storage keep
+    /// their own codes, and all other errors map to a failed job.
     pub(crate) fn of_job(fault: &Fault) -> Self {
         match Self::of(fault) {
             exit @ (Self::Corrupted | Self::StorageFull) => exit,

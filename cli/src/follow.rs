@@ -20,14 +20,15 @@ pub(crate) enum WaitCondition {
     Paused,
 }
 
-/// The state of this name.
+/// Parses a job's state from its name.
 pub(crate) fn state_of(job: &Job) -> Option<JobState> {
     JobState::ALL
         .into_iter()
         .find(|state| state.as_str() == job.state)
 }
 
-/// Follows a job with a bar. `None` if the user pressed Ctrl-C; the job knows nothing of that.
+/// Follows a job with a progress bar. Returns `None` if the user pressed Ctrl-C, which does not
+/// affect the job.
 pub(crate) async fn follow(
     context: &Context,
     api: &dyn ControlApi,
@@ -67,7 +68,7 @@ pub(crate) async fn follow(
     })
 }
 
-/// Follows a job to its end, prints it, and turns it into an exit code.
+/// Follows a job to its end, prints it, and returns its exit code.
 pub(crate) async fn follow_to_end(
     context: &Context,
     api: &dyn ControlApi,
@@ -79,7 +80,7 @@ pub(crate) async fn follow_to_end(
     }
 }
 
-/// The user waits no more.
+/// Reports that the job continues after the user stopped waiting.
 pub(crate) fn detached(context: &Context, job: u64) -> Exit {
     context.output.note(format!(
         "job {job} goes on\nhint: follow it with `holdfast job watch {job}`"
@@ -87,12 +88,12 @@ pub(crate) fn detached(context: &Context, job: u64) -> Exit {
     Exit::Interrupted
 }
 
-/// Prints a job that ended or was paused, and turns it into an exit code.
+/// Prints a job that ended or was paused, and returns its exit code.
 pub(crate) fn report(context: &Context, job: Job) -> Exit {
     report_stored(context, job, None)
 }
 
-/// The same of a backup, with what it has stored.
+/// Prints a job and, for a backup, what it stored. Returns the job's exit code.
 pub(crate) fn report_stored(context: &Context, job: Job, stored: Option<StoredView>) -> Exit {
     let exit = exit_of(&job);
     if let Some(fault) = failure(&job) {
@@ -105,7 +106,7 @@ pub(crate) fn report_stored(context: &Context, job: Job, stored: Option<StoredVi
     notes.into_iter().for_each(|note| context.output.note(note));
     context.output.result(&view, || view.summary());
     next.into_iter().for_each(|step| context.output.note(step));
-    // Last, where it is seen.
+    // Print the problems last, where they are noticed.
     if let Some(problems) = view.problems_text() {
         context.output.note(problems);
     }

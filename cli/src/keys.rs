@@ -1,4 +1,4 @@
-//! From what a user gave on the command line to the keys of a request.
+//! Converts key arguments on the command line to the keys of a request.
 
 use holdfast_client::v1;
 use holdfast_types::{ErrorCode, Fault};
@@ -7,8 +7,8 @@ use crate::args::{KeyArgs, NewKeyArgs, RawAddress};
 use crate::context::Context;
 use crate::text_file::{self, read_passphrase};
 
-/// The keys that a command was given; `None` if there are none. `is_new` says that a passphrase is one that nothing was encrypted with yet: typed, it is
-/// asked for twice.
+/// Returns the keys that a command was given, or `None` if there are none. `is_new` means that the
+/// passphrase has not encrypted anything yet, so a prompt asks for it twice.
 pub(crate) async fn given(
     context: &Context,
     arguments: &KeyArgs,
@@ -27,7 +27,7 @@ pub(crate) async fn given(
     Ok(keys(passphrase, kms, kdf))
 }
 
-/// The keys that a command adds.
+/// Returns the keys that a command adds.
 pub(crate) async fn further(
     context: &Context,
     arguments: &NewKeyArgs,
@@ -69,7 +69,7 @@ async fn read_uris(
     Ok(uris)
 }
 
-/// Asks on the terminal, where it is not shown.
+/// Prompts for the passphrase on the terminal, without echo.
 fn ask(is_new: bool) -> Result<String, Fault> {
     let prompt = |text: &str| {
         rpassword::prompt_password(text).map_err(|error| {

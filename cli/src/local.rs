@@ -1,5 +1,6 @@
-//! What a command needs of a cluster, in this process and for as long as the command. It is the same code that a cluster
-//! runs, with one coordinator and one worker, so that there is no second, less tested way to back up and restore.
+//! What a command needs of a cluster, in this process and for as long as the command. It is the
+//! same code that a cluster runs, with one coordinator and one worker, so that there is no second,
+//! less tested way to back up and restore.
 
 mod pipes;
 mod state;
@@ -20,30 +21,30 @@ use crate::roles::{
     self, CoordinatorRole, RunningCoordinator, RunningWorker, Security, WorkerRole,
 };
 
-/// Tasks that the one worker does at once, unless told otherwise.
+/// The default number of tasks that the worker runs at once.
 pub(crate) const SLOTS: u32 = 4;
-/// Its cluster key, in the directory.
+/// The name of the cluster key file in the state directory.
 pub(crate) const KEY_FILE: &str = "cluster.key";
-/// Where its coordinator keeps its state, in the directory.
+/// The coordinator's subdirectory of the state directory.
 const STATE: &str = "coordinator";
 /// How long the cluster may take to elect itself.
 const COMES_UP_WITHIN: Duration = Duration::from_secs(20);
-/// How often a disk that was full is looked at.
+/// The interval between checks of a full disk.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
-/// How long the reason of an end may take to be known after it is noticed.
+/// How long to wait for the reason after noticing that the coordinator has ended.
 const REASON_WITHIN: Duration = Duration::from_secs(1);
-/// How long servers may take to let go of what a job held, after its end.
+/// How long servers may take to release a job's holds after it ends.
 const LETS_GO_WITHIN: Duration = Duration::from_secs(60);
-/// When the user is told that this takes a while.
+/// The delay before the user is notified of a long wait.
 const TELLS_AFTER: Duration = Duration::from_secs(2);
-/// Between two looks at whether something has come about.
+/// The interval between polls of a condition.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// A cluster inside this process, for one command.
 #[derive(Debug)]
 pub(crate) struct LocalCluster {
     api: Arc<dyn ControlApi>,
-    /// `None` while there is no room for them.
+    /// `None` while the nodes are stopped because the disk is full.
     nodes: Option<Nodes>,
     directory: StateDirectory,
     options: LocalOptions,
@@ -58,7 +59,7 @@ pub(crate) struct LocalOptions {
     pub(crate) member_net: Option<Arc<dyn Net>>,
 }
 
-/// What it consists of.
+/// The coordinator and the worker of a local cluster.
 #[derive(Debug)]
 struct Nodes {
     coordinator: RunningCoordinator,
@@ -95,7 +96,7 @@ impl Nodes {
             },
         )
         .await?;
-        // A worker that meets no leader waits before it tries again.
+        // Wait for the leader first, because a worker that finds none backs off before it retries.
         until(env, async || Ok(coordinator.is_leading())).await?;
         let worker = roles::start_worker(
             env,
@@ -126,7 +127,7 @@ impl Nodes {
 }
 
 impl LocalCluster {
-    /// Starts one that leaves nothing behind, and waits until it takes requests.
+    /// Starts a cluster with temporary state, and waits until it accepts requests.
     pub(crate) async fn start(env: &Env) -> Result<Self, Fault> {
         let options = LocalOptions {
             slots: SLOTS,
@@ -136,7 +137,7 @@ impl LocalCluster {
         Self::start_in(env, StateDirectory::temporary()?, options).await
     }
 
-    /// Starts one with its state in a directory, and waits until it takes requests.
+    /// Starts a cluster with its state in `directory`, and waits until it accepts requests.
     pub(crate) async fn start_in(
         env: &Env,
         directory: StateDirectory,
@@ -153,7 +154,7 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// What can be asked of it.
+    /// Returns the control API.
     pub(crate) fn api(&self) -> &dyn ControlApi {
         self.api.as_ref()
     }
@@ -163,13 +164,14 @@ impl LocalCluster {
         self.directory.path(KEY_FILE)
     }
 
-    /// What tells its slots and publications on a server from those of other clusters.
+    /// Returns the tag that distinguishes this cluster's slots and publications on a server from
+    /// those of other clusters.
     pub(crate) async fn tag(&self, env: &Env) -> Result<String, Fault> {
         let key = roles::read_key(env, &self.key_file()).await?;
         Ok(key.tag())
     }
 
-    /// Registers its source, or tells it where the members are now.
+    /// Registers the source, or updates its members if it already exists.
     pub(crate) async fn register(
         &self,
         source: &str,
@@ -177,7 +179,7 @@ impl LocalCluster {
         mut members: Vec<v1::Member>,
     ) -> Result<(), Fault> {
         for member in &mut members {
-            // The one worker of this process stands in for those of every locality.
+            // The only worker of this process serves every locality.
             member.locality.clear();
         }
         let request = v1::RegisterSourceRequest {
@@ -193,7 +195,8 @@ impl LocalCluster {
         }
     }
 
-    /// The job that an earlier process with this state did not bring to its end. One that was being undone is undone now, and is none.
+    /// Returns the job that an earlier process with this state left unfinished. A job that was
+    /// being undone is undone completely here, and is not returned.
     pub(crate) async fn unfinished(&self, context: &Context) -> Result<Option<u64>, Fault> {
         let request = v1::ListJobsRequest {
             all: true,
@@ -222,14 +225,14 @@ impl LocalCluster {
         Ok(unfinished)
     }
 
-    /// Follows a job of it to its end and reports it.
+    /// Follows a job to its end and reports it.
     pub(crate) async fn follow(&mut self, context: &Context, job: u64) -> Result<Exit, Fault> {
         let ended = self.follow_to_end(context, job).await?;
         Ok(ended.map_or(Exit::Interrupted, |job| report(context, job)))
     }
 
-    /// Follows a job of it to its end. This process is all there is of the cluster, so Ctrl-C cancels the job and waits until what it made is undone
-    /// (`None`); a second one gives that up too.
+    /// Follows a job to its end. The cluster exists only in this process, so Ctrl-C cancels the
+    /// job, waits until it is undone and returns `None`. A second Ctrl-C abandons that wait.
     pub(crate) async fn follow_to_end(
         &mut self,
         context: &Context,
@@ -266,7 +269,7 @@ impl LocalCluster {
         Ok(None)
     }
 
-    /// Waits until its coordinator can serve no more, and tells why.
+    /// Waits until the coordinator stops serving, and returns the reason.
     async fn ended(&self) -> Fault {
         match &self.nodes {
             Some(nodes) => nodes.coordinator.ended().await,
@@ -274,8 +277,8 @@ impl LocalCluster {
         }
     }
 
-    /// Its coordinator has ended. If that was for want of room, everything goes on where it stopped as soon as there is some; `false` if the user
-    /// does not wait for that.
+    /// Handles the end of the coordinator. If the disk was full, waits for free space and resumes
+    /// where it stopped. Returns `false` if the user interrupts the wait.
     async fn start_again(&mut self, context: &Context, ended: Fault) -> Result<bool, Fault> {
         if ended.code != ErrorCode::StorageFull {
             return Err(ended);
@@ -300,7 +303,7 @@ impl LocalCluster {
         Ok(true)
     }
 
-    /// Waits until there is room for its state.
+    /// Waits until the disk has enough free space for the state.
     async fn room(&self, env: &Env) -> Result<(), Fault> {
         loop {
             let (disk, at) = (Arc::clone(&env.disk), self.directory.path(STATE));
@@ -316,8 +319,8 @@ impl LocalCluster {
         }
     }
 
-    /// Waits until servers have let go of what jobs held, or the user waits no more. Whether the state is needed: for the incrementals of a
-    /// chain, or because a job is not over.
+    /// Waits until the servers have released the jobs' holds, or the user interrupts. Returns
+    /// whether the state is still needed, for the incrementals of a chain or for an unfinished job.
     pub(crate) async fn settle(&self, context: &Context) -> Result<bool, Fault> {
         let begun = context.env.clock.monotonic();
         let mut interrupted = std::pin::pin!(roles::interrupted());
@@ -353,7 +356,7 @@ impl LocalCluster {
         }
     }
 
-    /// Ends it; its directory is what is left.
+    /// Stops the cluster and returns its state directory.
     pub(crate) async fn stop(self) -> StateDirectory {
         if let Some(nodes) = self.nodes {
             nodes.stop().await;
@@ -364,7 +367,7 @@ impl LocalCluster {
     async fn ready(&self, env: &Env) -> Result<(), Fault> {
         let ready = async || {
             match self.api().cluster_status().await {
-                // A state that was kept knows the worker of the process before.
+                // A retained state still lists the previous process's worker.
                 Ok(status) => {
                     Ok(status.leader != 0 && status.workers.iter().any(|it| it.connected))
                 }
@@ -376,7 +379,7 @@ impl LocalCluster {
     }
 }
 
-/// Waits until the cluster is so far.
+/// Polls until a condition on the cluster holds.
 async fn until(
     env: &Env,
     mut is_so: impl AsyncFnMut() -> Result<bool, Fault>,

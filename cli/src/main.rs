@@ -1,4 +1,4 @@
-//! The `holdfast` binary: every role of a cluster, and everything an operator does with one.
+//! The `holdfast` binary: all roles of a cluster, and all commands for operators.
 
 mod args;
 mod collection_api;
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
         Err(exit) => return exit.into(),
     };
     let output = Output::new(cli.globals.json);
-    // One thread and one LocalSet, as actix wants it; blocking work goes to tokio's pool.
+    // actix requires one thread and one LocalSet. Blocking work runs on tokio's pool.
     let exit = actix_rt::System::new().block_on(async move {
         let mut context = Context::new(Env::system(), output, cli.globals.coordinator);
         context.credentials = cli.globals.credentials;

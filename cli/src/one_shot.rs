@@ -1,5 +1,5 @@
-//! A job on a PostgreSQL server without a cluster: one coordinator and one worker in this process, and a state that outlives it, so
-//! that the same command goes on where a killed one stopped.
+//! Runs a job on a PostgreSQL server without a cluster, with one coordinator and one worker in this
+//! process. The state outlives the process, so the same command resumes where a killed one stopped.
 
 use holdfast_client::v1;
 use holdfast_postgres::catalog::databases;
@@ -15,7 +15,8 @@ use crate::roles;
 use crate::server_address::{MAINTENANCE, ProcessEnvironment, ServerAddress, resolve};
 use crate::server_identity::source_name;
 
-/// Tasks beyond the streams: while one of them is stored and committed, or is made ready, as many rows as ever are on their way.
+/// The number of task slots in addition to the streams. It keeps all streams busy while one task is
+/// being stored and committed, or prepared.
 const READY: u32 = 1;
 
 /// Runs one job without a standing cluster.
@@ -26,7 +27,7 @@ pub(crate) struct OneShot {
 }
 
 impl OneShot {
-    /// Starts it. `job` tells one command from another.
+    /// Starts the local cluster. `job` distinguishes this command from others.
     pub(crate) async fn start(
         context: &Context,
         arguments: &OneShotArgs,
@@ -38,7 +39,7 @@ impl OneShot {
         Self::start_in(context, arguments, directory).await
     }
 
-    /// Starts one that has no job to go on with, and keeps nothing.
+    /// Starts a local cluster that resumes no job and keeps no state.
     pub(crate) async fn start_anew(
         context: &Context,
         arguments: &OneShotArgs,
@@ -62,13 +63,14 @@ impl OneShot {
         Ok(Self { cluster, streams })
     }
 
-    /// What the job is given to.
+    /// Returns the cluster that runs the job.
     pub(crate) fn cluster(&self) -> &LocalCluster {
         &self.cluster
     }
 
-    /// Does what `submit` asks for on the server, which goes by `name`, or what is left of an earlier job. `submit` is told what the source is called.
-    /// `None` if the job was interrupted, and undone.
+    /// Runs the job that `submit` creates on the server, registered as member `name`, or resumes an
+    /// earlier job. `submit` receives the source's name. Returns `None` if the job was interrupted
+    /// and undone.
     pub(crate) async fn perform(
         &mut self,
         context: &Context,
@@ -96,7 +98,7 @@ impl OneShot {
         self.cluster.follow_to_end(context, job).await
     }
 
-    /// Tells the cluster of the server, which goes by `name`, as the one member of a source.
+    /// Registers the server under `name` as the only member of a source.
     pub(crate) async fn register(
         &self,
         source: &str,
@@ -111,13 +113,13 @@ impl OneShot {
         self.cluster.register(source, kind, vec![member]).await
     }
 
-    /// Ends it, and keeps nothing.
+    /// Stops the cluster and removes its state.
     pub(crate) async fn abandon(self, context: &Context) {
         self.cluster.stop().await.remove(&context.env).await;
     }
 
-    /// Ends it. Nothing is kept but the state of a chain that is to go on, and of a job that is not over.
-    /// Whether it is kept.
+    /// Stops the cluster. Keeps the state only for a chain that will continue or for an unfinished
+    /// job, and returns whether it was kept.
     pub(crate) async fn end(self, context: &Context) -> bool {
         let is_needed = self.cluster.settle(context).await.unwrap_or(true);
         let directory = self.cluster.stop().await;
@@ -128,7 +130,7 @@ impl OneShot {
     }
 }
 
-/// A server that answers.
+/// A server with an open session.
 #[derive(Debug)]
 pub(crate) struct OpenServer {
     pub(crate) server: ServerAddress,
@@ -137,8 +139,9 @@ pub(crate) struct OpenServer {
 }
 
 impl OpenServer {
-    /// Opens a session: a job would try for long, and whoever typed the command wants to know at once whether the server can be used. Where nobody named a
-    /// database, and there is none of the role's name, it is opened in the one that every server has.
+    /// Opens a session, so that the user learns at once whether the server is usable. A job would
+    /// retry for a long time. If no database is named and none has the role's name, connects to the
+    /// maintenance database.
     pub(crate) async fn open(context: &Context, server: &mut ServerAddress) -> Result<Self, Fault> {
         let is_anywhere = server.database.is_none() && server.origin("dbname").is_none();
         match Self::connect(context, server).await {
@@ -150,7 +153,8 @@ impl OpenServer {
         }
     }
 
-    /// A password that is missing is asked for, as `psql` does, and kept with the address.
+    /// Connects to the server. Like `psql`, prompts for a missing password, and stores it with the
+    /// address.
     async fn connect(context: &Context, server: &mut ServerAddress) -> Result<Self, Fault> {
         let mut dsn = server.dsn()?;
         let mut opened = Box::pin(Session::connect(&context.env, &dsn, Purpose::Control)).await;
@@ -171,7 +175,7 @@ impl OpenServer {
         })
     }
 
-    /// The databases that a backup of the whole server holds.
+    /// Returns the databases that a backup of the whole server contains.
     pub(crate) async fn databases(&self) -> Result<Vec<String>, Fault> {
         let all = databases(&self.session).await?.into_iter();
         let held = all.filter(|database| database.is_ordinary() && !database.is_providers);
@@ -179,10 +183,11 @@ impl OpenServer {
     }
 }
 
-/// What is said of a password in the command.
+/// The note that is printed if the command line contains a password.
 const PASSWORD_IS_SHOWN: &str = "note: others on this machine can read the password in the list of processes; keep it in PGPASSWORD or ~/.pgpass";
 
-/// The PostgreSQL server that was typed, completed with what this machine knows; one of them, if it is a list. `password` is the one that was typed beside it.
+/// Resolves a typed PostgreSQL address with this machine's settings, and chooses one server if it
+/// is a list. `password` is the password that was given separately.
 pub(crate) async fn read_server(
     context: &Context,
     server: &RawAddress,

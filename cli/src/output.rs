@@ -1,4 +1,4 @@
-//! What a command prints: data to stdout, everything else to stderr.
+//! Command output: data goes to stdout, everything else to stderr.
 
 mod hints;
 mod progress;
@@ -11,7 +11,7 @@ use holdfast_types::Fault;
 use serde::Serialize;
 use std::io::{IsTerminal, Write};
 
-/// How this process prints.
+/// The output format of this process.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Output {
     json: bool,
@@ -41,7 +41,7 @@ impl Output {
         Self { json }
     }
 
-    /// Whether JSON was asked for.
+    /// Returns whether JSON output was requested.
     pub(crate) fn is_json(self) -> bool {
         self.json
     }
@@ -66,14 +66,14 @@ impl Output {
         line_out(&text);
     }
 
-    /// Says something to a person; machines do not see it.
+    /// Prints a note for the user. Prints nothing with `--json`.
     pub(crate) fn note(self, text: impl AsRef<str>) {
         if !self.json {
             line_err(text.as_ref());
         }
     }
 
-    /// Says something that a script must not miss either: with `--json` it is a document on stderr.
+    /// Prints a warning that scripts must also see. With `--json` it is a document on stderr.
     pub(crate) fn warning(self, text: &str) {
         line_err(&self.warning_text(text));
     }
@@ -85,7 +85,7 @@ impl Output {
         }
     }
 
-    /// Prints an error with its way out.
+    /// Prints an error with its hint.
     pub(crate) fn error(self, fault: &Fault) {
         line_err(&self.error_text(fault));
     }
@@ -106,18 +106,18 @@ impl Output {
         }
     }
 
-    /// Whether there is a person to ask.
+    /// Returns whether the user can be prompted.
     pub(crate) fn can_ask(self) -> bool {
         !self.json && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
     }
 
-    /// Whether a moving bar makes sense.
+    /// Returns whether to show progress bars.
     pub(crate) fn shows_bars(self) -> bool {
         !self.json && std::io::stderr().is_terminal()
     }
 }
 
-/// A reader that went away (`holdfast job list | head`) is no error.
+/// Prints a line to stdout. A closed pipe (`holdfast job list | head`) is not an error.
 fn line_out(text: &str) {
     let _ = writeln!(std::io::stdout().lock(), "{}", text.trim_end_matches('\n'));
 }

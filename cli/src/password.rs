@@ -1,11 +1,12 @@
-//! Passwords: of a new user, from where it was said to be, and of a role, from the terminal.
+//! Reads passwords: a new user's from the specified input, and a role's from the terminal.
 
 use holdfast_types::{ErrorCode, Fault, Secret};
 
 use crate::context::Context;
 use crate::text_file::read_line;
 
-/// Reads a new password: from the first line of a file, from standard input, or from the terminal, where it is asked for twice and not shown.
+/// Reads a new password from the first line of a file, from standard input, or from the terminal.
+/// The terminal prompts twice, without echo.
 pub(crate) async fn read(context: &Context, file: Option<&str>) -> Result<String, Fault> {
     let Some(file) = file else { return ask() };
     let password = read_line(&context.env, file, "password").await?;

@@ -1,4 +1,5 @@
-//! Starting the roles of a process. Front-end commands see only `ControlApi`; this is where the binary is wired together.
+//! Starting the roles of a process. Front-end commands see only `ControlApi`; this is where the
+//! binary is wired together.
 
 mod audit_log;
 mod security;
@@ -30,22 +31,23 @@ use std::time::Duration;
 use crate::output::Output;
 use crate::typed_line;
 
-/// How long a node that is alone for good listens for others.
+/// The minimum election timeout of a node that will never have peers.
 const ALONE: Duration = Duration::from_millis(40);
 /// The time between two looks at a coordinator that is starting.
 const STATUS_AGAIN: Duration = Duration::from_millis(200);
-/// Free bytes below which such a node accepts no new work: its log is short.
+/// The free bytes below which such a node accepts no new work. It needs few, because its log is
+/// short.
 pub(crate) const RESERVE_ALONE: u64 = 64 << 20;
 
-/// What a process prints when it has started: the first line of its stdout with `--json`.
+/// The startup report of a process. With `--json` it is the first line of stdout.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StartedView {
-    /// Where it listens, if it does.
+    /// The listen address, if any.
     pub(crate) address: Option<String>,
-    /// Where it listens for SQL, if it does.
+    /// The SQL listen address, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sql_address: Option<String>,
-    /// Where Prometheus can ask, if it can.
+    /// The address of the Prometheus endpoint, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) metrics_address: Option<String>,
 }
@@ -55,18 +57,18 @@ pub(crate) struct StartedView {
 pub(crate) struct CoordinatorRole {
     pub(crate) node: u64,
     pub(crate) listen: String,
-    /// What it listens on, if `None`.
+    /// The advertised address. `None` uses the listen address.
     pub(crate) advertise: Option<String>,
     pub(crate) data_dir: String,
     pub(crate) key_file: String,
     pub(crate) security: Security,
-    /// What it allows stores.
+    /// The restrictions on store access.
     pub(crate) stores: StoreOptions,
     /// Where it also writes its audit entries.
     pub(crate) audit_sink: Option<AuditSink>,
-    /// A cluster of one, which initialises itself.
+    /// Whether this is a single-node cluster, which initialises itself.
     pub(crate) alone: bool,
-    /// Nobody else will ever belong to the cluster: there is no leader to wait for.
+    /// Whether no other node will ever join the cluster, so that there is no leader to wait for.
     pub(crate) for_good: bool,
 }
 
@@ -79,11 +81,12 @@ pub(crate) struct WorkerRole {
     pub(crate) coordinators: Vec<String>,
     pub(crate) key_file: String,
     pub(crate) security: Security,
-    /// What it allows stores.
+    /// The restrictions on store access.
     pub(crate) stores: StoreOptions,
-    /// What does not fit into memory goes here; below the system's temporary directory if `None`.
+    /// The directory for data that does not fit in memory. `None` uses one below the system's
+    /// temporary directory.
     pub(crate) work_dir: Option<String>,
-    /// Where PostgreSQL's programs are looked for first.
+    /// The directory to search first for PostgreSQL's programs.
     pub(crate) pg_tools: Option<String>,
     /// The network that reaches `mvcc` members, if they have another key than the worker.
     pub(crate) member_net: Option<Arc<dyn Net>>,
@@ -97,16 +100,16 @@ pub(crate) struct MemberRole {
     /// Without a key, the member has no TLS.
     pub(crate) key_file: Option<String>,
     pub(crate) security: Security,
-    /// How long history is kept; the store's own setting if `None`.
+    /// How long history is kept. `None` uses the store's own setting.
     pub(crate) time_to_live: Option<Millis>,
 }
 
-/// A coordinator that runs.
+/// A running coordinator.
 #[derive(Debug)]
 pub(crate) struct RunningCoordinator {
-    /// Where it listens.
+    /// The listen address.
     pub(crate) address: String,
-    /// What can be asked of it, without a wire in between.
+    /// The control API, called directly without the network.
     pub(crate) api: Arc<dyn ControlApi>,
     /// Lets in the callers of the SQL and metrics ports.
     logins: Arc<dyn Logins>,
@@ -115,7 +118,7 @@ pub(crate) struct RunningCoordinator {
 }
 
 impl RunningCoordinator {
-    /// Whether it leads its cluster, and takes workers on.
+    /// Returns whether this coordinator is the leader and accepts workers.
     pub(crate) fn is_leading(&self) -> bool {
         self.handle.is_leading()
     }
@@ -142,28 +145,28 @@ impl RunningCoordinator {
         });
     }
 
-    /// Waits until it can serve no more, and tells why.
+    /// Waits until the coordinator stops serving, and returns the reason.
     pub(crate) async fn ended(&self) -> Fault {
         self.handle.ended().await
     }
 
-    /// Ends it in order.
+    /// Shuts the coordinator down gracefully.
     pub(crate) async fn shutdown(self) {
         self.handle.shutdown().await;
     }
 }
 
-/// A worker that runs.
+/// A running worker.
 #[derive(Debug)]
 pub(crate) struct RunningWorker(WorkerHandle);
 
 impl RunningWorker {
-    /// Waits until it has ended; the error is why it may not go on.
+    /// Waits until the worker has ended. An error gives the reason why it may not continue.
     pub(crate) async fn ended(&self) -> Result<(), Fault> {
         self.0.ended().await
     }
 
-    /// Ends it in order: its leases are given back.
+    /// Shuts the worker down gracefully and returns its leases.
     pub(crate) async fn shutdown(self) {
         self.0.shutdown().await;
     }
@@ -176,7 +179,7 @@ pub(crate) async fn read_key(env: &Env, path: &str) -> Result<ClusterKey, Fault>
         .await
 }
 
-/// Makes the cluster key file unless it is there.
+/// Creates the cluster key file if it does not exist.
 pub(crate) async fn make_key(env: &Env, path: &str) -> Result<(), Fault> {
     let (disk, entropy) = (Arc::clone(&env.disk), Arc::clone(&env.entropy));
     let path = path.to_owned();
@@ -188,7 +191,7 @@ pub(crate) async fn make_key(env: &Env, path: &str) -> Result<(), Fault> {
 
 /// Warns if the permissions of a cluster key file let every user of this machine read it.
 pub(crate) fn warn_of_public_key(output: Output, path: &str) {
-    // Whoever reads the file says why it cannot be read.
+    // Ignore errors here. The code that reads the file reports them.
     let is_public =
         std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0);
     if is_public {
@@ -199,7 +202,7 @@ pub(crate) fn warn_of_public_key(output: Output, path: &str) {
     }
 }
 
-/// Makes a directory of the process's own.
+/// Creates a directory that is private to the process's user.
 pub(crate) async fn make_directory(env: &Env, path: &str) -> Result<(), Fault> {
     let (disk, directory) = (Arc::clone(&env.disk), path.to_owned());
     env.blocking(move || disk.create_dir_all(&directory))
@@ -259,7 +262,7 @@ pub(crate) async fn start_sql(
     SqlServer::start(options, env.clone(), Arc::clone(&coordinator.logins)).await
 }
 
-/// Shows Prometheus what a coordinator knows.
+/// Serves a coordinator's metrics to Prometheus.
 pub(crate) async fn start_metrics(
     env: &Env,
     listen: &str,
@@ -294,19 +297,20 @@ pub(crate) async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningW
     Worker::start(config, env, sources, stores).map(RunningWorker)
 }
 
-/// Where a worker's files go that was not told: the same place after a restart, which empties it, and that of no other worker.
+/// Returns a worker's default scratch directory. It is unique to the worker, and stays the same
+/// after a restart, which empties it.
 fn temporary(key: &ClusterKey, worker: &WorkerId) -> String {
     let directory = std::env::temp_dir();
     let directory = directory.to_string_lossy();
     format!("{directory}/holdfast-{}-{worker}", key.tag())
 }
 
-/// A member that is served.
+/// A running member of the embedded store.
 #[derive(Debug)]
 pub(crate) struct RunningMember(ServeHandle);
 
 impl RunningMember {
-    /// Where it listens.
+    /// Returns the listen address.
     pub(crate) fn address(&self) -> String {
         self.0.address().to_owned()
     }
@@ -321,7 +325,7 @@ impl RunningMember {
         }
     }
 
-    /// Ends it in order.
+    /// Shuts the member down gracefully.
     pub(crate) async fn shutdown(self) {
         self.0.shutdown().await;
     }

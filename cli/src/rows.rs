@@ -5,7 +5,7 @@ use holdfast_mvcc::MvccClient;
 use holdfast_source::{Change, Row, RowBatch, RowStream};
 use holdfast_types::{Fault, Hlc, KeyRange, TableName};
 
-/// The rows of one table at one position, one by one, a batch in memory at a time.
+/// A cursor over the rows of one table at one position. It holds one batch in memory at a time.
 pub(crate) struct RowCursor {
     stream: RowStream,
     batch: std::vec::IntoIter<Row>,
@@ -24,7 +24,7 @@ impl RowCursor {
         })
     }
 
-    /// The next row.
+    /// Returns the next row.
     pub(crate) async fn next(&mut self) -> Result<Option<(bytes::Bytes, bytes::Bytes)>, Fault> {
         loop {
             for row in self.batch.by_ref() {

@@ -1,5 +1,6 @@
-//! Addresses of servers, as people give them to commands. PostgreSQL's are read as its own clients read them, and completed with what only this machine
-//! knows: variables of the environment, service and password files, the user. Workers on other machines then connect with nothing else.
+//! Server addresses on the command line. PostgreSQL addresses are parsed as its own clients parse
+//! them, and completed with local settings: environment variables, service and password files, and
+//! the user name. Workers on other machines then need nothing else to connect.
 
 mod environment;
 mod password_file;
@@ -20,25 +21,25 @@ use std::fmt;
 
 use password_file::{PasswordFile, PasswordKey};
 
-/// The database that every server has, for those who look after it.
+/// The maintenance database, which every server has.
 pub(crate) const MAINTENANCE: &str = "postgres";
 
-/// PostgreSQL's port.
+/// PostgreSQL's default port.
 const DEFAULT_PORT: &str = "5432";
 
-/// The settings that say which server and which role it is.
+/// The settings that identify the server and the role.
 const LOGIN_KEYWORDS: [&str; 4] = ["host", "hostaddr", "port", "user"];
 
-/// Where a setting comes from that was not typed.
+/// The origin of a setting that was not typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// A service of a service file.
     Service(String),
-    /// A variable of the environment.
+    /// An environment variable.
     Variable(&'static str),
     /// A password file.
     PasswordFile(String),
-    /// Nobody gave it: PostgreSQL's clients then take the same.
+    /// The default, which is the same as in PostgreSQL's clients.
     Default,
 }
 
@@ -53,25 +54,27 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A server, with all that is needed to connect from anywhere.
+/// A server, with everything needed to connect from any machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ServerAddress {
     pub(crate) kind: SourceKind,
-    /// Without the password. An address that was typed in full stays as it was typed.
+    /// The address without the password. An address that was typed in full keeps its spelling.
     pub(crate) address: String,
     pub(crate) password: Option<Secret>,
-    /// The database that the address or its service names. `PGDATABASE` only says where to connect: what is backed up must not depend on it.
+    /// The database that the address or its service names. `PGDATABASE` only selects where to
+    /// connect, and must not affect what is backed up.
     pub(crate) database: Option<String>,
-    /// For the person who typed the address: which settings were added, and which are not used.
+    /// Warnings for the user about settings that were added or are unused.
     pub(crate) warnings: Vec<String>,
-    /// Names the server in the key of a job's state. Variables that only change how to connect, or to which database, do not change it.
+    /// Identifies the server in the key of a job's state. Variables that only change how to
+    /// connect, or to which database, do not affect it.
     pub(crate) job_key: String,
-    /// By keyword, of settings that were not typed.
+    /// The origins of the settings that were not typed, by keyword.
     origins: BTreeMap<String, Origin>,
 }
 
 impl ServerAddress {
-    /// A member of the embedded store.
+    /// Creates the address of a member of the embedded store.
     pub(crate) fn mvcc(address: &str) -> Self {
         Self {
             kind: SourceKind::Mvcc,
@@ -84,14 +87,15 @@ impl ServerAddress {
         }
     }
 
-    /// Where a setting comes from, by its keyword in a connection string (`dbname`, `password`). `None` if it was typed, or there is none.
+    /// Returns the origin of a setting, by its connection string keyword (`dbname`, `password`).
+    /// Returns `None` if the setting was typed or is absent.
     pub(crate) fn origin(&self, keyword: &str) -> Option<&Origin> {
         self.origins.get(keyword)
     }
 
-    /// The same PostgreSQL server and role, another database.
+    /// Returns the address of another database with the same PostgreSQL server and role.
     pub(crate) fn with_database(&self, database: &str) -> Self {
-        // It is a URL that was read before.
+        // The address is a URL that has been parsed before.
         let mut settings = connection_string::parse(&self.address).unwrap_or_default();
         settings.insert("dbname".to_owned(), database.to_owned());
         Self {
@@ -101,7 +105,7 @@ impl ServerAddress {
         }
     }
 
-    /// How to connect to the PostgreSQL server.
+    /// Returns the connection settings of the PostgreSQL server.
     pub(crate) fn dsn(&self) -> Result<Dsn, Fault> {
         Ok(Dsn {
             password: self.password.clone(),
@@ -109,7 +113,7 @@ impl ServerAddress {
         })
     }
 
-    /// Adds to an error of the first connection where the setting comes from that is wrong.
+    /// Adds the origin of the offending setting to an error of the first connection.
     pub(crate) fn explain(&self, fault: Fault) -> Fault {
         let why = match (fault.code, self.origin("dbname"), self.origin("password")) {
             (ErrorCode::NotFound, None, _) if self.database.is_none() => {
@@ -127,12 +131,12 @@ impl ServerAddress {
     }
 }
 
-/// The error never repeats what was typed: it may hold a password.
+/// Builds an error. The message must never repeat the typed address, which may contain a password.
 fn invalid(message: impl Into<String>) -> Fault {
     Fault::new(ErrorCode::InvalidArgument, message)
 }
 
-/// Whether a text has the form of a PostgreSQL server's address: `postgres://…`, or `host=… user=…`.
+/// Returns whether `text` has the form of a PostgreSQL address: `postgres://…` or `host=… user=…`.
 pub(crate) fn is_server_address(text: &str) -> bool {
     let text = text.trim_start();
     let after_keyword = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
@@ -140,13 +144,15 @@ pub(crate) fn is_server_address(text: &str) -> bool {
     connection_string::is_url(text) || has_keyword && after_keyword.trim_start().starts_with('=')
 }
 
-/// Reads the address of a PostgreSQL server, `postgres://…` or `host=… user=…`, and completes it. What is not typed comes from the service that is named,
-/// then from the environment, then from the defaults of PostgreSQL's clients. `password` is the one that was typed beside the address.
+/// Parses and completes a PostgreSQL address, `postgres://…` or `host=… user=…`. Missing settings
+/// come from the named service, then from the environment, then from the defaults of PostgreSQL's
+/// clients. `password` is the password that was given separately.
 ///
-/// No database is chosen: where nobody names one, the address has none.
+/// If nothing names a database, the address has none.
 ///
 /// # Errors
-/// `InvalidArgument` also where a variable in the command seems not to be set: the defaults would lead to another server than was meant.
+/// `InvalidArgument`, also if a shell variable in the command seems to be unset. The defaults would
+/// then lead to an unintended server.
 pub(crate) fn resolve(
     address: &str,
     password: Option<&Secret>,
@@ -199,7 +205,7 @@ pub(crate) fn resolve(
     parts.into_servers(typed_in_full(address, &typed).as_deref(), environment)
 }
 
-/// Whether nothing follows the `@` of a URL where its host belongs: `postgres://ROLE@/DATABASE`.
+/// Returns whether a URL has no host after its `@`: `postgres://ROLE@/DATABASE`.
 fn ends_in_role(address: &str) -> bool {
     let rest = address.split_once("://").map(|(_, rest)| rest);
     let authority = rest.and_then(|rest| rest.split(['/', '?']).next());
@@ -207,7 +213,8 @@ fn ends_in_role(address: &str) -> bool {
         && authority.is_some_and(|text| text.ends_with('@') || text.contains("@:"))
 }
 
-/// An address that was typed in full, as it was typed but for the password. `None` if something must be added to it, or taken out.
+/// Returns a complete address as it was typed, without the password. Returns `None` if a setting
+/// must be added or removed.
 fn typed_in_full(address: &str, typed: &Settings) -> Option<String> {
     let has = |name: &str| typed.get(name).is_some_and(|value| !value.is_empty());
     let is_list = |name: &str| typed.get(name).is_some_and(|value| value.contains(','));
@@ -229,7 +236,7 @@ fn typed_in_full(address: &str, typed: &Settings) -> Option<String> {
     (is_same && address.chars().all(is_plain)).then_some(address)
 }
 
-/// The same URL without the role's password, in the places where it usually stands.
+/// Removes the role's password from its usual places in a URL.
 fn without_password(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("postgres", url));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -261,17 +268,17 @@ fn is_used_by(name: &str, user: UsedBy) -> bool {
     keywords::find(name).is_some_and(|keyword| keyword.used_by == user)
 }
 
-/// The settings of an address while it is completed. The first one of a keyword counts.
+/// The settings of an address while it is being completed. The first value of a keyword wins.
 #[derive(Default)]
 struct AddressParts {
     settings: Settings,
-    /// Of settings that were not typed.
+    /// The origins of the settings that were not typed.
     origins: BTreeMap<String, Origin>,
     warnings: Vec<String>,
 }
 
 impl AddressParts {
-    /// A setting that is not empty.
+    /// Returns a setting, unless it is absent or empty.
     fn get(&self, name: &str) -> Option<&str> {
         let value = self.settings.get(name).map(String::as_str);
         value.filter(|value| !value.is_empty())
@@ -282,7 +289,7 @@ impl AddressParts {
         self.origins.insert(name.to_owned(), origin);
     }
 
-    /// Adds a setting if there is none of the keyword, not even an empty one.
+    /// Adds a setting unless the keyword already has a value, even an empty one.
     fn set_if_missing(&mut self, name: &str, value: String, origin: Origin) {
         if !self.settings.contains_key(name) {
             self.set(name, value, origin);
@@ -308,7 +315,8 @@ impl AddressParts {
                 continue;
             };
             let value = environment.variable(variable).unwrap_or_default();
-            // The usual port changes nothing: an address without one stays as it was typed, and keeps its job key.
+            // Ignore the default port, so that an address without a port keeps its spelling and its
+            // job key.
             let is_usual_port = keyword.name == "port" && value == DEFAULT_PORT;
             if value.is_empty() || is_usual_port {
                 continue;
@@ -329,7 +337,8 @@ impl AddressParts {
         }
     }
 
-    /// The servers that the settings name. `typed_in_full` is the address, if it was.
+    /// Returns the servers that the settings name. `typed_in_full` is the address, if it was typed
+    /// in full.
     fn into_servers(
         mut self,
         typed_in_full: Option<&str>,
@@ -354,7 +363,8 @@ impl AddressParts {
         })
     }
 
-    /// The settings that sessions use, for each server of a list; there is one at least. A single port is that of all.
+    /// Returns the session settings of each server in the list, which has at least one. A single
+    /// port applies to all servers.
     fn settings_of_servers(&self) -> Result<Vec<Settings>, Fault> {
         let list = |name: &str| -> Vec<&str> {
             let text = self.get(name);
@@ -390,7 +400,7 @@ impl AddressParts {
         Ok((0..count).map(of_server).collect())
     }
 
-    /// One server, by the settings that are its own.
+    /// Builds one server's address from its own settings.
     fn server(
         &self,
         mut settings: Settings,
@@ -441,7 +451,8 @@ impl AddressParts {
         }
         let is_variable = matches!(origins.get("dbname"), Some(Origin::Variable(_)));
         let database = self.get("dbname").filter(|_| !is_variable);
-        // A host that was added to `hostaddr` names the certificate, and no other server.
+        // A host that was added to `hostaddr` only names the certificate, and does not select a
+        // different server.
         let is_other_server = origins.contains_key("hostaddr") || origins.contains_key("port");
         let job_key = match typed_in_full {
             Some(typed) if !is_other_server => typed.to_owned(),
@@ -467,7 +478,7 @@ impl AddressParts {
     }
 }
 
-/// The settings of an address that were not typed, in words: `host from PGHOST, user by default`.
+/// Describes the settings of an address that were not typed: `host from PGHOST, user by default`.
 fn additions(origins: &BTreeMap<String, Origin>) -> Option<String> {
     let additions: Vec<String> = KEYWORDS
         .iter()

@@ -1,4 +1,5 @@
-//! What the source of a backup without a cluster is called: by its server, so that all backups of one server are known as such.
+//! Names the source of a backup without a cluster after its server, so that all backups of one
+//! server are recognised as related.
 
 use holdfast_client::ControlApi;
 use holdfast_env::Env;
@@ -7,13 +8,14 @@ use holdfast_postgres::session::Session;
 use holdfast_types::{Digest, Fault, SourceName};
 use std::sync::Arc;
 
-/// What the source of a local job is called, where no server gives it a name.
+/// The source name of a local job, if no server provides one.
 pub(crate) const LOCAL_SOURCE: &str = "local";
 
-/// Where Linux says what this machine is called.
+/// The file with this machine's host name on Linux.
 const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 
-/// The name of the source: the one that a kept state has, or else one that is made of what tells the server from all others.
+/// Returns the source's name: the one in a retained state, or else one derived from the server's
+/// unique identity.
 pub(crate) async fn source_name(
     env: &Env,
     api: &dyn ControlApi,
@@ -30,7 +32,7 @@ pub(crate) async fn source_name(
     ))
 }
 
-/// Whether a host is the machine of whoever connects.
+/// Returns whether a host is the local machine.
 pub(crate) fn is_here(host: &Host) -> bool {
     match host {
         Host::Local(_) => true,
@@ -38,13 +40,14 @@ pub(crate) fn is_here(host: &Host) -> bool {
     }
 }
 
-/// Whether a host name or address is that of the machine which uses it.
+/// Returns whether a host name or address refers to the local machine.
 pub(crate) fn is_this_machine(host: &str) -> bool {
     host == "localhost" || host.starts_with("127.") || host == "::1"
 }
 
-/// A copy of a server has its system identifier too, and every machine has a server at localhost: only together do they name one. `None` if not all of it
-/// can be had; then nothing is known to be of the same server.
+/// Returns a digest of the server's system identifier and location. Neither is unique alone: a copy
+/// of a server has the same identifier, and every machine has a localhost. Returns `None` if a part
+/// is unavailable, and then no backups count as being of the same server.
 async fn identity(env: &Env, dsn: &Dsn, session: &Session) -> Option<Digest> {
     let sql = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
     let system: i64 = session.query_one(sql, &[]).await.ok()?.try_get(0).ok()?;
@@ -59,7 +62,7 @@ async fn identity(env: &Env, dsn: &Dsn, session: &Session) -> Option<Digest> {
         }
     };
     let place = match is_here {
-        // However it is reached.
+        // A local server is the same however it is reached.
         true => dsn.port.to_string(),
         false => dsn.address(),
     };

@@ -1,17 +1,18 @@
-//! Small text files that people write and commands read: passwords, passphrases, addresses. In UTF-8, with or without a byte-order mark, with the line
-//! ends of any system.
+//! Reads small, hand-written text files with passwords, passphrases or addresses. They are UTF-8,
+//! with or without a byte-order mark, and may have any system's line endings.
 
 use holdfast_env::{Env, decode_shared_text, decode_text, without_mark};
 use holdfast_types::{ErrorCode, Fault};
 use std::io::{self, BufRead, Read, stdin};
 use std::sync::Arc;
 
-/// The longest such file, in bytes.
+/// The maximum size of such a file, in bytes.
 const LONGEST: u64 = 1 << 20;
-/// Quotation marks, of word processors too.
+/// Quotation marks, including those of word processors.
 const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
-/// The first line of a file, or of standard input for `-`, without its end. `what` it holds is for the error.
+/// Reads the first line of a file, or of standard input for `-`, without its line ending. `what`
+/// names the content in errors.
 pub(crate) async fn read_line(env: &Env, file: &str, what: &str) -> Result<String, Fault> {
     let line = first_line(file, read_bytes(env, file, what).await?)?;
     match line.is_empty() {
@@ -20,8 +21,9 @@ pub(crate) async fn read_line(env: &Env, file: &str, what: &str) -> Result<Strin
     }
 }
 
-/// The same for a passphrase, with its byte-order mark: the keys of older chains follow from that too. `is_new` says that nothing was encrypted with it yet;
-/// then a mark alone is no passphrase.
+/// Reads a passphrase from the first line, and keeps a byte-order mark, because the keys of older
+/// chains were derived with it. `is_new` means that the passphrase has not encrypted anything yet.
+/// A mark alone is then rejected.
 pub(crate) async fn read_passphrase(env: &Env, file: &str, is_new: bool) -> Result<String, Fault> {
     let bytes = read_bytes(env, file, "passphrase").await?;
     let mark = match without_mark(&bytes).len() < bytes.len() {
@@ -35,13 +37,14 @@ pub(crate) async fn read_passphrase(env: &Env, file: &str, is_new: bool) -> Resu
     }
 }
 
-/// The URIs of a file, one a line. Empty lines and lines that begin with `#` are left out, and so are quotation marks around a URI.
+/// Reads the URIs of a file, one per line. Skips empty lines and lines that begin with `#`, and
+/// strips quotation marks around a URI.
 pub(crate) async fn read_uris(env: &Env, file: &str) -> Result<Vec<String>, Fault> {
     let bytes = read_small_file(env, file).await?;
     Ok(uris(&decode_text(&place(file), bytes)?))
 }
 
-/// The one URI of a file.
+/// Reads a file that must contain exactly one URI.
 pub(crate) async fn read_uri(env: &Env, file: &str) -> Result<String, Fault> {
     let mut uris = read_uris(env, file).await?;
     match (uris.pop(), uris.len()) {
@@ -54,13 +57,13 @@ pub(crate) async fn read_uri(env: &Env, file: &str) -> Result<String, Fault> {
     }
 }
 
-/// The text of a service or password file, which PostgreSQL's own clients read too.
+/// Reads a service or password file, which PostgreSQL's own clients also read.
 pub(crate) fn read_shared(file: &str) -> io::Result<String> {
     let text = decode_shared_text("it", std::fs::read(file)?);
     text.map_err(|fault| io::Error::new(io::ErrorKind::InvalidData, fault))
 }
 
-/// What a file holds, or for `-` the first line of standard input.
+/// Reads a whole file, or for `-` the first line of standard input.
 async fn read_bytes(env: &Env, file: &str, what: &str) -> Result<Vec<u8>, Fault> {
     if file != "-" {
         return read_small_file(env, file).await;
@@ -96,7 +99,8 @@ fn uris(text: &str) -> Vec<String> {
     lines.map(str::to_owned).collect()
 }
 
-/// A text without quotation marks around it. One that stands at the end alone is a part of the text: secrets in URIs may end so.
+/// Strips surrounding quotation marks. A lone trailing one is kept, because a secret in a URI may
+/// end with one.
 fn unquoted(text: &str) -> &str {
     match text.strip_prefix(QUOTES) {
         Some(text) => text.strip_suffix(QUOTES).unwrap_or(text).trim(),
@@ -104,7 +108,7 @@ fn unquoted(text: &str) -> &str {
     }
 }
 
-/// What errors call a file.
+/// Describes a file for error messages.
 fn place(file: &str) -> String {
     match file {
         "-" => "standard input".to_owned(),
@@ -143,7 +147,7 @@ mod tests {
     use proptest::prelude::*;
     use std::sync::Arc;
 
-    /// What `read` gives of a file with this content.
+    /// Returns the result of `read` on a file with this content.
     fn read_from<T>(
         content: &[u8],
         read: impl AsyncFnOnce(&Env, &str) -> Result<T, Fault>,

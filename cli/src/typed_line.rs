@@ -1,4 +1,4 @@
-//! The command line of this process, as it may be shown: without secrets, and quoted for the shell.
+//! Formats this process's command line for display: without secrets, and quoted for the shell.
 
 use holdfast_collection::CollectionUri;
 use holdfast_postgres::dsn::connection_string;
@@ -6,16 +6,16 @@ use std::io::{Write, stderr};
 
 use crate::server_address::is_server_address;
 
-/// The name of the program, however it was called.
+/// The displayed program name, regardless of how the program was invoked.
 const PROGRAM: &str = "holdfast";
 
 /// The option whose value is a password.
 const PASSWORD: &str = "--password";
 
-/// The option of an incremental; what it appends to comes after `=`.
+/// The option for an incremental. The chain to append to follows `=`.
 const APPEND: &str = "--append";
 
-/// Settings of a server's address that are secret.
+/// The secret settings of a server address.
 const SECRETS: [&str; 5] = [
     "password",
     "sslpassword",
@@ -24,7 +24,7 @@ const SECRETS: [&str; 5] = [
     "scram_server_key",
 ];
 
-/// The words that were typed after the program's name.
+/// Returns the arguments after the program name.
 fn typed() -> Vec<String> {
     let words = std::env::args_os().skip(1);
     words
@@ -32,11 +32,11 @@ fn typed() -> Vec<String> {
         .collect()
 }
 
-/// Says what is wrong with the command line, or what was asked of it (`--help`), and ends the process as clap would.
+/// Prints a command line error, or the requested text such as `--help`, and exits as clap would.
 pub(crate) fn refuse(error: &clap::Error) -> ! {
     let plain = error.to_string();
     let shown = without_words(&plain, &typed());
-    // A reader that went away is no error.
+    // A closed pipe is not an error.
     let _ = match shown == plain {
         // With colours.
         true => error.print(),
@@ -45,11 +45,11 @@ pub(crate) fn refuse(error: &clap::Error) -> ! {
     std::process::exit(error.exit_code())
 }
 
-/// A text that may repeat some of these words, without the secrets in them.
+/// Redacts the secrets of `words` wherever `text` repeats them.
 fn without_words(text: &str, words: &[String]) -> String {
     let mut shown = text.to_owned();
     for word in words {
-        // Of an option the value may be repeated alone.
+        // The text may repeat an option's value on its own.
         let value = word.split_once('=').map_or("", |(_, value)| value);
         for part in [word.as_str(), value] {
             let safe = without_secrets(part);
@@ -61,7 +61,7 @@ fn without_words(text: &str, words: &[String]) -> String {
     shown
 }
 
-/// A word of a command line as it may be shown: without the passwords, keys and tokens of an address in it.
+/// Removes the passwords, keys and tokens of an address from a command line word.
 pub(crate) fn without_secrets(word: &str) -> String {
     // `--to=postgres://…`
     if word.starts_with("--")
@@ -88,7 +88,7 @@ pub(crate) fn without_secrets(word: &str) -> String {
             false => connection_string::url(&settings),
         };
     }
-    // What cannot be read may have its secrets anywhere.
+    // An unparsable word may have secrets anywhere.
     match word.split_once("://") {
         Some((scheme, rest)) => {
             let credentials = rest.rsplit_once('@').map(|(before, _)| before);
@@ -103,28 +103,28 @@ pub(crate) fn without_secrets(word: &str) -> String {
     }
 }
 
-/// Words as a shell takes them.
+/// Joins words with shell quoting.
 pub(crate) fn quoted<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
-    // Nothing that was typed, or names a file or a database, holds a zero byte.
+    // This fails only on a zero byte, which no argument, file name or database name contains.
     shlex::try_join(words).unwrap_or_default()
 }
 
-/// A command of this program, to be typed.
+/// Formats a command of this program for the user to type.
 pub(crate) fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     quoted(std::iter::once(PROGRAM).chain(words))
 }
 
-/// The command that was typed, with more words at its end.
+/// Returns the typed command with `more` appended.
 pub(crate) fn again(more: &[&str]) -> String {
     again_of(&typed(), None, more)
 }
 
-/// The command that was typed, with `FROM` before its collection.
+/// Returns the typed command with `FROM` before its collection.
 pub(crate) fn again_from(collection: &str) -> String {
     again_of(&typed(), Some(collection), &[])
 }
 
-/// The command that was typed for an incremental, as that for a full backup which one can follow.
+/// Rewrites the typed command for an incremental into one for a full backup that starts a chain.
 pub(crate) fn again_as_start() -> String {
     start_of(&typed())
 }

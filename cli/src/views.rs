@@ -38,7 +38,7 @@ pub(crate) use source::{SourceView, SourcesView};
 pub(crate) use stored::StoredView;
 pub(crate) use user::UsersView;
 
-/// An empty text is no text.
+/// Converts an empty string to `None`.
 fn some(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
@@ -51,7 +51,7 @@ fn nonzero(number: u64) -> String {
     }
 }
 
-/// A position of the protocol as people read it: the time, where that is all of it.
+/// Formats a protocol position for people: as a time, if that loses nothing.
 pub(crate) fn readable(position: &str) -> String {
     match position.parse::<AsOf>() {
         Ok(AsOf::Exact(at)) => AsOf::from(at).to_string(),
@@ -59,7 +59,7 @@ pub(crate) fn readable(position: &str) -> String {
     }
 }
 
-/// Lines of `name: value`, values aligned; empty values are left out.
+/// Formats `name: value` lines with aligned values, and omits empty values.
 fn sheet<const N: usize>(lines: [(&str, String); N]) -> String {
     let width = lines
         .iter()
@@ -75,7 +75,7 @@ fn sheet<const N: usize>(lines: [(&str, String); N]) -> String {
     text
 }
 
-/// A duration in seconds, as people say it.
+/// Formats a duration in seconds with a suitable unit.
 fn seconds(value: f64) -> String {
     match value {
         value if value < 120.0 => format!("{value:.1} s"),

@@ -1,8 +1,9 @@
-//! Every bench runs, on very little data: what `docs/BENCHMARKS.md` shows can be done again.
+//! Runs every benchmark on very little data, to check that the results in `docs/BENCHMARKS.md` can
+//! be reproduced.
 
 use std::process::{Command, Stdio};
 
-/// Runs a bench with `--json`; gives what it found.
+/// Runs a benchmark with `--json` and returns its results.
 fn bench(arguments: &[&str]) -> serde_json::Value {
     let output = Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .arg("bench")
@@ -45,7 +46,7 @@ fn kills() {
     ]);
     assert!(number(&view, "leader_killed_idle_max_seconds") > 0.0);
     assert!(number(&view, "leader_killed_redone_bytes") < 1.0);
-    // A part is closed by the batch of rows that makes it full, which may be as large again.
+    // A part ends with the batch of rows that fills it, and that batch may be as large as the part.
     assert!(number(&view, "worker_killed_redone_against_parts") <= 10.0);
 }
 

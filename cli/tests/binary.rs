@@ -1,9 +1,9 @@
-//! The built binary: exit codes, what goes to stdout and what to stderr.
+//! Tests the built binary's exit codes and its use of stdout and stderr.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 
-/// An address that nobody listens on.
+/// Returns an address on which nothing listens.
 fn dead_address() -> String {
     format!("127.0.0.1:{}", holdfast_test_ports::free_port())
 }
@@ -127,7 +127,7 @@ fn a_key_file_is_made_once() {
 fn a_key_file_that_everybody_can_read_is_warned_of() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("cluster.key");
-    // It ends the process too, for it is no key.
+    // The invalid key also makes the process exit.
     std::fs::write(&path, "no key").expect("a file");
     let path = path.to_str().expect("UTF-8");
     let start = [
@@ -187,7 +187,7 @@ fn errors_in_a_configuration_file_are_named_with_line_and_column() {
     assert_eq!(json["errors"][1]["line"], 3);
     assert_eq!(json["errors"][1]["column"], 12);
 
-    // What only a flag adds, and what nobody says.
+    // A required setting that is missing, and a conflict that only a flag introduces.
     write("single = true\n");
     let output = holdfast(&["config", "check", file]);
     assert_eq!(code(&output), Some(2));

@@ -1,4 +1,4 @@
-//! The built binary as a service manager meets it.
+//! Tests the built binary as a service manager runs it.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixDatagram;
@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long a process may take for what it does at once.
+/// The timeout for actions that should be immediate.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A cluster in one process, on a port that nobody else has.
+/// Builds the command for a single-process cluster on a free port.
 fn cluster_of_one(data: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
     command
@@ -47,7 +47,7 @@ fn a_process_ends_in_order_when_nobody_reads_its_log() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the binary runs");
-    // Both readers go as soon as it has said that it runs.
+    // Close both pipes as soon as the process reports that it is running.
     let mut line = String::new();
     let stdout = process.stdout.take().expect("a pipe");
     BufReader::new(stdout).read_line(&mut line).expect("a line");
@@ -58,7 +58,7 @@ fn a_process_ends_in_order_when_nobody_reads_its_log() {
     while process.try_wait().expect("a child").is_none() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(50));
     }
-    // Nothing happens to one that has ended.
+    // Killing a process that has exited has no effect.
     process.kill().expect("it can be ended");
     let status = process.wait().expect("it ends");
     assert_eq!(status.code(), Some(0), "told to end: {line}");

@@ -1,4 +1,4 @@
-//! The interface.
+//! The control API of a cluster.
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -6,13 +6,15 @@ use holdfast_proto::v1;
 use holdfast_types::Fault;
 use std::fmt::Debug;
 
-/// A job after each of its changes, ending when it is terminal.
+/// A stream of a job's state after each change. It ends when the job is terminal.
 pub type JobStream = BoxStream<'static, Result<v1::Job, Fault>>;
 
-/// What can be asked of a cluster. Implemented by the coordinator in process, and by [`crate::GrpcClient`] from anywhere.
+/// The operations of a cluster. The coordinator implements them in process, and
+/// [`crate::GrpcClient`] remotely.
 ///
-/// A mutating call that failed after it was sent is `Unknown`, never a failure: repeat it with the same request key, or look. All
-/// methods are cancel-safe in that sense.
+/// If a mutating call fails after it was sent, the result is `Unknown`, never a definite failure.
+/// Retry it with the same request key, or check the state. All methods are cancel-safe in that
+/// sense.
 #[async_trait]
 pub trait ControlApi: Debug + Send + Sync {
     /// Starts a backup.
@@ -30,18 +32,18 @@ pub trait ControlApi: Debug + Send + Sync {
         &self,
         request: v1::SubmitVerifyRequest,
     ) -> Result<v1::SubmitJobResponse, Fault>;
-    /// Says which chains of a collection have expired, and starts the job that removes them.
+    /// Returns the expired chains of a collection, and starts the job that removes them.
     async fn expire_backups(
         &self,
         request: v1::ExpireBackupsRequest,
     ) -> Result<v1::ExpireBackupsResponse, Fault>;
-    /// One job.
+    /// Returns one job.
     async fn get_job(&self, job: u64) -> Result<v1::Job, Fault>;
-    /// Jobs, unfinished first, then newest first.
+    /// Lists jobs: unfinished ones first, then newest first.
     async fn list_jobs(&self, request: v1::ListJobsRequest) -> Result<v1::ListJobsResponse, Fault>;
-    /// A job now and after each change, until it is terminal.
+    /// Streams a job's current state and each change, until the job is terminal.
     async fn watch_job(&self, job: u64) -> Result<JobStream, Fault>;
-    /// Pauses, resumes or cancels.
+    /// Pauses, resumes or cancels a job.
     async fn control_job(
         &self,
         request: v1::ControlJobRequest,
@@ -53,21 +55,21 @@ pub trait ControlApi: Debug + Send + Sync {
     ) -> Result<v1::Source, Fault>;
     /// Replaces a source's members.
     async fn update_source(&self, request: v1::RegisterSourceRequest) -> Result<v1::Source, Fault>;
-    /// Forgets a source.
+    /// Removes a source.
     async fn drop_source(&self, name: &str) -> Result<(), Fault>;
-    /// All sources.
+    /// Lists all sources.
     async fn list_sources(&self) -> Result<v1::ListSourcesResponse, Fault>;
-    /// Has a source's members looked at, each by a worker near it.
+    /// Checks a source's members, each through a worker near it.
     async fn check_source(
         &self,
         request: v1::CheckSourceRequest,
     ) -> Result<v1::CheckSourceResponse, Fault>;
-    /// What a restore would make of every object; nothing is made.
+    /// Reports what a restore would do with every object, without changing anything.
     async fn check_restore(
         &self,
         request: v1::SubmitRestoreRequest,
     ) -> Result<v1::CheckRestoreResponse, Fault>;
-    /// How the objects of a backup are made, as of the time that is given.
+    /// Returns the definitions of a backup's objects as of the given time.
     async fn show_definitions(
         &self,
         request: v1::ShowBackupRequest,
@@ -77,34 +79,34 @@ pub trait ControlApi: Debug + Send + Sync {
         &self,
         request: v1::PutConnectionRequest,
     ) -> Result<v1::Connection, Fault>;
-    /// Forgets a connection.
+    /// Removes a connection.
     async fn drop_connection(&self, name: &str) -> Result<(), Fault>;
-    /// All connections without their secrets, or, unless the name is empty, one.
+    /// Lists connections without their secrets: the named one, or all if `name` is empty.
     async fn list_connections(&self, name: &str) -> Result<v1::ListConnectionsResponse, Fault>;
-    /// Has every worker try a store out.
+    /// Has every worker test a store.
     async fn check_connection(
         &self,
         request: v1::CheckConnectionRequest,
     ) -> Result<v1::CheckConnectionResponse, Fault>;
-    /// Which bytes of a chain lie in which store.
+    /// Reports which bytes of a chain are in which store.
     async fn check_residency(
         &self,
         request: v1::CheckResidencyRequest,
     ) -> Result<v1::CheckResidencyResponse, Fault>;
-    /// Makes a user of the SQL port, or gives one another password.
+    /// Creates a user of the SQL port, or changes a user's password.
     async fn put_user(&self, request: v1::PutUserRequest) -> Result<v1::User, Fault>;
-    /// Forgets a user.
+    /// Removes a user.
     async fn drop_user(&self, name: &str) -> Result<(), Fault>;
-    /// All users, without anything of their passwords.
+    /// Lists all users, without any password data.
     async fn list_users(&self) -> Result<v1::ListUsersResponse, Fault>;
-    /// Gives up a chain's hold; [`ControlApi::cluster_status`] lists them.
+    /// Drops a chain's hold. [`ControlApi::cluster_status`] lists the holds.
     async fn drop_hold(&self, request: v1::DropHoldRequest) -> Result<v1::DropHoldResponse, Fault>;
-    /// Makes a schedule of backups, or a pair.
+    /// Creates a backup schedule, or a pair of schedules.
     async fn create_schedule(
         &self,
         request: v1::CreateScheduleRequest,
     ) -> Result<v1::CreateScheduleResponse, Fault>;
-    /// Changes a schedule, and what it shares with its pair.
+    /// Changes a schedule, including the settings that it shares with its pair.
     async fn alter_schedule(
         &self,
         request: v1::AlterScheduleRequest,
@@ -114,28 +116,28 @@ pub trait ControlApi: Debug + Send + Sync {
         &self,
         request: v1::ControlScheduleRequest,
     ) -> Result<v1::ControlScheduleResponse, Fault>;
-    /// All schedules.
+    /// Lists all schedules.
     async fn list_schedules(&self) -> Result<v1::ListSchedulesResponse, Fault>;
-    /// The chains of a collection.
+    /// Lists the chains of a collection.
     async fn list_backups(
         &self,
         request: v1::ListBackupsRequest,
     ) -> Result<v1::ListBackupsResponse, Fault>;
-    /// The layers of a chain.
+    /// Returns the layers of a chain.
     async fn show_backup(
         &self,
         request: v1::ShowBackupRequest,
     ) -> Result<v1::ShowBackupResponse, Fault>;
-    /// Which keys open a chain.
+    /// Lists the keys that open a chain.
     async fn show_keys(&self, request: v1::ShowKeysRequest) -> Result<v1::ChainKeys, Fault>;
-    /// Adds keys to those that open a chain, or drops some.
+    /// Adds or drops keys of a chain.
     async fn change_keys(
         &self,
         request: v1::ChangeKeysRequest,
     ) -> Result<v1::ChangeKeysResponse, Fault>;
-    /// Coordinators, workers, holds, settings.
+    /// Returns the coordinators, workers, holds and settings.
     async fn cluster_status(&self) -> Result<v1::ClusterStatusResponse, Fault>;
-    /// Gives a fresh set of coordinators its identity.
+    /// Initialises a new set of coordinators as a cluster.
     async fn init_cluster(
         &self,
         request: v1::InitClusterRequest,
@@ -148,7 +150,7 @@ pub trait ControlApi: Debug + Send + Sync {
         &self,
         request: v1::RemoveMemberRequest,
     ) -> Result<v1::MembersResponse, Fault>;
-    /// Takes a worker that is missing off the list.
+    /// Removes a missing worker from the list.
     async fn remove_worker(&self, worker: &str) -> Result<(), Fault>;
     /// Changes a setting.
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault>;

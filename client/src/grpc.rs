@@ -10,22 +10,24 @@ use std::time::Duration;
 use crate::retry::{ClientOptions, Endpoints, Idempotency};
 use crate::{ControlApi, JobStream};
 
-/// [`ControlApi`] over gRPC, from anywhere.
+/// A remote [`ControlApi`] over gRPC.
 ///
-/// It knows several coordinators and goes on to the next when one cannot be reached or knows no leader. Reads and submissions are
-/// repeated within [`ClientOptions::patience`]; a submission without a request key is given a random one, so that its repetition
-/// is safe. Other changes are repeated only while they surely have not arrived; a lost answer to them is `Unknown`. Every call has
-/// a deadline, every message a bound. Clones share their connections.
+/// The client has several coordinators, and tries the next when one is unreachable or has no
+/// leader. It retries reads and submissions within [`ClientOptions::patience`]. A submission
+/// without a request key gets a random one, which makes it idempotent. Other changes are retried
+/// only if they certainly did not arrive, and a lost response to them is `Unknown`.
+///
+/// Every call has a deadline, and every message a size limit. Clones share their connections.
 #[derive(Debug, Clone)]
 pub struct GrpcClient {
     endpoints: Arc<Endpoints>,
 }
 
 impl GrpcClient {
-    /// A client of the coordinators at these addresses (`host:port`). Connecting is lazy.
+    /// Creates a client for the coordinators at these addresses (`host:port`). It connects lazily.
     ///
     /// # Errors
-    /// No address, too many, or one that is not `host:port`.
+    /// There is no address, there are too many, or one is not `host:port`.
     pub fn new(env: Env, addresses: &[String], options: ClientOptions) -> Result<Self, Fault> {
         Ok(Self {
             endpoints: Arc::new(Endpoints::new(env, addresses, options)?),
@@ -49,7 +51,7 @@ impl GrpcClient {
     }
 }
 
-/// One unary call: `call!(self, nature, deadline, method, request)`.
+/// Makes one unary call: `call!(self, idempotency, deadline, method, request)`.
 macro_rules! call {
     ($self:ident, $idempotency:ident, $deadline:ident, $method:ident, $request:expr) => {
         $self

@@ -1,6 +1,7 @@
-//! What of a cluster needs a person, judged once for every front end.
+//! Evaluates a cluster's health in one place for all front ends.
 //!
-//! Nothing is asked that [`ControlApi`] does not tell everybody: a monitoring program of one's own can judge by the same figures.
+//! It uses only data that [`ControlApi`] offers to every client, so a custom monitoring program can
+//! use the same figures.
 
 use holdfast_proto::v1;
 use holdfast_types::{Age, ByteCount, ErrorCode, Fault, JobState, Locality, Millis, Timestamp};
@@ -11,26 +12,30 @@ use std::time::Duration;
 
 use crate::ControlApi;
 
-/// For what a cluster says of sources, schedules and jobs: one that has just lost its leader is shown without them.
+/// The timeout for listing sources, schedules and jobs. A cluster that has just lost its leader is
+/// shown without them.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// A hold that keeps so many percent of the log that it may keep is told.
+/// The percentage of its WAL budget at which a hold is reported.
 const LOG_PERCENT: u64 = 80;
-/// A slot that belongs to no hold is told when it keeps this much: nobody gives it up.
+/// The retained bytes of WAL at which a slot without a hold is reported. Nothing drops such a slot
+/// automatically.
 const MUCH_LOG: u64 = 1 << 30;
-/// What a member's former server still keeps after this long is told: it may be gone for good.
+/// The age after which a hold on a member's former server is reported. That server may be gone
+/// permanently.
 const LEFT_BEHIND_SECONDS: f64 = 3600.0;
-/// A restore that could not be undone is told for so long.
+/// How long a restore that could not be undone is reported.
 const NOT_UNDONE: Millis = Millis(24 * 3600 * 1000);
-/// A job that waits for somebody is told after this long: most are back sooner.
+/// How long a job must wait before it is reported. Most outages end sooner.
 const LONG_WAIT: Millis = Millis(5 * 60 * 1000);
 
-/// What helps against several releases.
+/// The remedy for a cluster with mixed releases.
 const FINISH_UPGRADE: &str = "finish the upgrade: coordinators first, then workers";
 
 /// How urgent a problem is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// It is as somebody may want it, or has time: a source is new, a schedule was paused, one coordinator of three is away.
+    /// The state may be intended or is not urgent: a source is new, a schedule was paused, or one
+    /// of three coordinators is down.
     Warning,
     /// Something is not protected as it should be.
     Critical,
@@ -50,39 +55,39 @@ impl fmt::Display for Level {
     }
 }
 
-/// Something that needs a person.
+/// A problem that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// How urgent it is.
     pub level: Level,
-    /// What is wrong, with what.
+    /// A description of the problem and the affected object.
     pub what: String,
-    /// Since when, if that is known.
+    /// When the problem began, if known.
     pub since: Option<Timestamp>,
-    /// What helps: commands, mostly.
+    /// The remedy, usually a command.
     pub remedy: String,
 }
 
-/// What a cluster says of itself.
+/// The state that a cluster reports about itself.
 #[derive(Debug, Clone, Default)]
 pub struct Health {
-    /// Coordinators, workers, holds.
+    /// The coordinators, workers and holds.
     pub status: v1::ClusterStatusResponse,
-    /// Sources, with until when they can be restored.
+    /// The sources, with the latest time to which they can be restored.
     pub sources: Vec<v1::Source>,
     /// Schedules.
     pub schedules: Vec<v1::Schedule>,
-    /// The jobs that were asked for; `None`: the cluster did not say.
+    /// The requested jobs, or `None` if the cluster did not return them.
     pub jobs: Option<Vec<v1::Job>>,
-    /// Why some of this is missing.
+    /// The errors that explain any missing data.
     pub unanswered: Vec<Fault>,
 }
 
 impl Health {
-    /// Asks a cluster. Without a leader nothing is known of sources and schedules.
+    /// Queries a cluster. Sources and schedules are unavailable without a leader.
     ///
     /// # Errors
-    /// No coordinator answers.
+    /// No coordinator responds.
     pub async fn ask(api: &dyn ControlApi, jobs: v1::ListJobsRequest) -> Result<Self, Fault> {
         let mut health = Self {
             status: api.cluster_status().await?,
@@ -117,7 +122,8 @@ impl Health {
         Ok(health)
     }
 
-    /// Everything that needs a person, the most urgent first. With `max_age` also sources whose newest backup is older.
+    /// Returns all problems, the most urgent first. With `max_age`, includes sources whose newest
+    /// backup is older than that.
     #[must_use]
     pub fn problems(&self, now: Timestamp, max_age: Option<Millis>) -> Vec<Problem> {
         let mut found = Problems::default();
@@ -189,7 +195,7 @@ impl Health {
         for coordinator in status.coordinators.iter().filter(|it| it.storage_full) {
             let node = coordinator.node;
             let remedy = "free space where its data directory is";
-            // One that leads would let another one lead, if there were one with room.
+            // A full leader would have handed over if any other coordinator had free space.
             match coordinator.leader {
                 true => found.critical(
                     format!("coordinator {node} accepts no new work: its disk is nearly full"),
@@ -204,7 +210,7 @@ impl Health {
         self.releases(found);
     }
 
-    /// Processes of several releases: an upgrade that was not finished.
+    /// Reports processes of different releases, which indicate an unfinished upgrade.
     fn releases(&self, found: &mut Problems) {
         let mut releases: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         let coordinators = self.status.coordinators.iter();
@@ -306,7 +312,7 @@ impl Health {
         }
     }
 
-    /// What helps a source that has no backup yet.
+    /// Returns the remedy for a source that has no backup yet.
     fn first_backup(&self, source: &str) -> String {
         let mut schedules = self.schedules.iter();
         match schedules.find(|it| it.source == source && !it.next_run.is_empty()) {
@@ -320,7 +326,7 @@ impl Health {
         }
     }
 
-    /// Whether this job is told already, as that of a backup which lacks something.
+    /// Returns whether this job is already reported as the job of an incomplete backup.
     fn is_incomplete(&self, job: u64) -> bool {
         let mut parts = self.sources.iter().flat_map(|source| &source.protection);
         job != 0 && parts.any(|part| part.incomplete_job == job)
@@ -346,9 +352,9 @@ impl Health {
                     format!("holdfast job list --all --schedule {id}"),
                 );
             } else if schedule.waiting {
-                // For another job, or for a full that is taken.
+                // The schedule waits for another job, or for a full in progress.
             } else if schedule.status == "PAUSED" {
-                // A failure that paused it says so itself.
+                // If a failure paused the schedule, its state already contains "paused".
                 let what = format!("{name} is paused{}", state.replacen(": paused", "", 1));
                 let remedy = format!("holdfast schedule resume {id}");
                 match schedule.on_execution_failure == "pause" && !state.is_empty() {
@@ -458,7 +464,7 @@ impl Health {
     }
 }
 
-/// What was found so far.
+/// The problems found so far.
 #[derive(Debug, Default)]
 struct Problems(Vec<Problem>);
 
@@ -481,7 +487,7 @@ impl Problems {
     }
 }
 
-/// An answer, unless it takes too long.
+/// Awaits a response with a timeout.
 async fn in_time<T>(answer: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
     match tokio::time::timeout(PATIENCE, answer).await {
         Ok(answer) => answer,
@@ -492,8 +498,8 @@ async fn in_time<T>(answer: impl Future<Output = Result<T, Fault>>) -> Result<T,
     }
 }
 
-/// Until when all of a source can be restored that was ever backed up: its parts may have backups of their own, and the one that is furthest behind
-/// counts. `None`: it has no backup.
+/// Returns the latest time to which all backed-up parts of a source can be restored, or `None` if
+/// it has no backup. Parts may have their own backups, and the one that is furthest behind counts.
 #[must_use]
 pub fn protected_until(source: &v1::Source) -> Option<Timestamp> {
     let parts = source.protection.iter();
@@ -502,13 +508,14 @@ pub fn protected_until(source: &v1::Source) -> Option<Timestamp> {
         .min()
 }
 
-/// Until when a part can be restored, from its own backups or from those of more than it.
+/// Returns the latest time to which a part can be restored, from its own backups or from backups
+/// that include it.
 fn restorable_until(source: &v1::Source, part: &v1::Protection) -> Option<Timestamp> {
     let enough = source.protection.iter().filter(|one| has_all(one, part));
     enough.filter_map(|one| time(&one.until)).max()
 }
 
-/// Whether backups like the one have all that is in the other.
+/// Returns whether the backups of `one` include everything in `other`.
 fn has_all(one: &v1::Protection, other: &v1::Protection) -> bool {
     let (one, other) = (names(one), names(other));
     let is_there = |name: &String| {
@@ -518,7 +525,7 @@ fn has_all(one: &v1::Protection, other: &v1::Protection) -> bool {
     one.is_empty() || !other.is_empty() && other.iter().all(is_there)
 }
 
-/// The databases or tables that a backup covers; none: the whole source.
+/// Returns the databases or tables that a backup covers. An empty list means the whole source.
 fn names(part: &v1::Protection) -> &[String] {
     match &part.target {
         Some(target) if target.tables.is_empty() => &target.databases,
@@ -527,7 +534,7 @@ fn names(part: &v1::Protection) -> &[String] {
     }
 }
 
-/// A source or a part of it, in words.
+/// Describes a source or a part of it.
 fn part_name(source: &str, part: &v1::Protection) -> String {
     match names(part) {
         [] => format!("source {source}"),
@@ -536,7 +543,8 @@ fn part_name(source: &str, part: &v1::Protection) -> String {
     }
 }
 
-/// What a job has been waiting for so long that it is told. A coordinator without room is told by itself.
+/// Returns a wait of the job that is long enough to report. A coordinator with a full disk is
+/// reported separately.
 fn long_wait(job: &v1::Job, now: Timestamp) -> Option<&v1::JobWait> {
     let mut waits = job.waits.iter().filter(|wait| wait.party != "coordinator");
     waits.find(|wait| time(&wait.since).is_some_and(|since| now.since(since) >= LONG_WAIT))
@@ -550,7 +558,7 @@ fn for_whom(wait: &v1::JobWait) -> String {
     }
 }
 
-/// A time of the protocol: RFC 3339, or nothing.
+/// Parses a protocol time, which is RFC 3339 or empty.
 fn time(text: &str) -> Option<Timestamp> {
     text.parse().ok()
 }
@@ -568,7 +576,7 @@ mod tests {
     const JUST_BEFORE: &str = "2026-12-23T11:58:00Z";
     const LATER: &str = "2026-12-24T10:00:00Z";
 
-    /// Three coordinators, a worker, and a source that is backed up.
+    /// Returns a cluster with three coordinators, a worker and a backed-up source.
     fn healthy() -> Health {
         let coordinator = |node| v1::Coordinator {
             node,

@@ -1,8 +1,9 @@
-//! [`ControlApi`]: the one interface that front ends (CLI, SQL, console, tests, simulator) see of a cluster, and its gRPC client; what of a cluster needs
-//! a person ([`Health`]); and times and names of schedules as people type them at any front end.
+//! [`ControlApi`], the only interface to a cluster for front ends (CLI, SQL, console, tests,
+//! simulator), and its gRPC client. This crate also evaluates a cluster's [`Health`], and parses
+//! times and schedule names for all front ends.
 //!
-//! The wire messages of `holdfast.v1` are the data model of the interface: they are what every front end shows, they are
-//! documented field by field in `proto/`, and a second set of structs would only repeat them.
+//! The wire messages of `holdfast.v1` are the interface's data model. Every front end shows them
+//! and `proto/` documents each field, so a second set of structs would only repeat them.
 
 mod access;
 mod api;

@@ -69,12 +69,12 @@ impl Credentials {
     }
 }
 
-/// What a password is checked against.
+/// The data that a password is checked against.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// The user's; or, if there is no such user, one that looks like it and that no password fits.
+    /// The user's verifier. For an unknown user, a similar-looking one that no password matches.
     pub verifier: ScramVerifier,
-    /// Whether there is such a user.
+    /// Whether the user exists.
     pub exists: bool,
 }
 

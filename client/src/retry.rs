@@ -1,7 +1,7 @@
-//! One call, over however many coordinators and attempts it takes.
+//! Retries one call across coordinators.
 //!
-//! Which failures are followed by another attempt depends on what the call does (see [`Idempotency`]): a call that may have taken effect
-//! is never sent twice unless sending it twice is harmless.
+//! The call's [`Idempotency`] determines which failures are retried. A call that may have taken
+//! effect is sent again only if that is harmless.
 
 use holdfast_env::Env;
 use holdfast_proto::v1::control_client::ControlClient;
@@ -18,11 +18,12 @@ use tonic::{ConnectError, Request, Response, Status};
 
 use crate::Credentials;
 
-/// Most addresses a client takes: more than any cluster has coordinators, and a bound on what one call can knock at.
+/// The maximum number of addresses of a client. It exceeds the size of any cluster, and limits how
+/// many addresses one call tries.
 pub const MAX_ADDRESSES: usize = 32;
-/// Wait before the second round over all addresses; doubled with each further one.
+/// The backoff before the second round over all addresses. It doubles with each further round.
 const FIRST_WAIT: Duration = Duration::from_millis(100);
-/// The longest wait between two rounds.
+/// The maximum backoff between two rounds.
 const MOST_WAIT: Duration = Duration::from_secs(1);
 
 /// Who a client is, and how long it tries.
@@ -31,17 +32,20 @@ pub struct ClientOptions {
     /// Sent with every call, but only over TLS or to loopback. The cluster key and a client
     /// certificate belong to the environment's network instead.
     pub credentials: Option<Credentials>,
-    /// To open a connection.
+    /// The timeout for opening a connection.
     pub connect_timeout: Duration,
-    /// For the answer to one ordinary call.
+    /// The timeout for an ordinary call.
     pub call_timeout: Duration,
-    /// For the answer to a call that reads a collection, plans, or changes the membership.
+    /// The timeout for a call that reads a collection, plans, or changes the membership.
     pub long_call_timeout: Duration,
-    /// For how long after the first attempt further attempts are started. A leader is replaced well within the default.
+    /// How long after the first attempt retries may start. The default leaves ample time to replace
+    /// a leader.
     pub patience: Duration,
-    /// The same for a client that has never reached anybody: its addresses are wrong, more often than not.
+    /// The retry period for a client that has never reached a coordinator. Its addresses are
+    /// usually wrong.
     pub first_patience: Duration,
-    /// A watched job that has said nothing for this long is asked for again, at another coordinator: the one that was asked may be cut off.
+    /// How long a watch may be silent before it reconnects to another coordinator. The current one
+    /// may be partitioned.
     pub watch_silence: Duration,
 }
 
@@ -50,7 +54,8 @@ impl Default for ClientOptions {
         Self {
             credentials: None,
             connect_timeout: Duration::from_secs(1),
-            // A little above the coordinators' own bounds, so that their answer arrives rather than nothing.
+            // Slightly above the coordinators' own limits, so that their response arrives before
+            // the client times out.
             call_timeout: Duration::from_secs(11),
             long_call_timeout: Duration::from_secs(65),
             patience: Duration::from_secs(15),
@@ -63,9 +68,9 @@ impl Default for ClientOptions {
 /// Whether a call is safe to repeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Idempotency {
-    /// It reads, or carries an idempotency key: repeating is harmless.
+    /// The call only reads or carries an idempotency key, so a retry is harmless.
     Repeatable,
-    /// It changes something each time: repeated only while it surely has not arrived.
+    /// The call changes something each time, so it is retried only if it certainly did not arrive.
     Mutation,
 }
 
@@ -77,7 +82,8 @@ impl Idempotency {
         }
     }
 
-    /// Whether another attempt may follow. `connected` is false if no connection could be opened.
+    /// Returns whether the call may be retried. `connected` is false if no connection could be
+    /// opened.
     fn may_retry(self, fault: &Fault, connected: bool) -> bool {
         match self {
             Self::Repeatable => {
@@ -88,21 +94,21 @@ impl Idempotency {
     }
 }
 
-/// One coordinator as the client reaches it.
+/// The connection to one coordinator.
 #[derive(Debug)]
 struct Endpoint {
     address: String,
     client: ControlClient<Channel>,
 }
 
-/// The coordinators of a cluster, the one that answered last first.
+/// The coordinators of a cluster. The one that responded last is tried first.
 #[derive(Debug)]
 pub(crate) struct Endpoints {
     env: Env,
     options: ClientOptions,
     authorization: Option<AsciiMetadataValue>,
     endpoints: Vec<Endpoint>,
-    /// Index of the coordinator that answered last.
+    /// The index of the coordinator that responded last.
     preferred: AtomicUsize,
     /// Whether any coordinator has ever been reached.
     reached: AtomicBool,
@@ -169,19 +175,19 @@ impl Endpoints {
         &self.options
     }
 
-    /// A random request key, so that an unkeyed submission can be repeated.
+    /// Returns a random request key, which makes a submission without a key safe to retry.
     pub(crate) fn fresh_key(&self) -> String {
         let (a, b) = (self.env.entropy.next_u64(), self.env.entropy.next_u64());
         format!("auto-{a:016x}{b:016x}")
     }
 
-    /// Lets the next call start at another coordinator than the one that answered last.
+    /// Makes the next call start at a different coordinator from the one that responded last.
     pub(crate) fn turn_away(&self) {
         let next = (self.preferred.load(Ordering::Relaxed) + 1) % self.endpoints.len();
         self.preferred.store(next, Ordering::Relaxed);
     }
 
-    /// Sends a request until there is an answer that counts.
+    /// Sends a request, and retries until it succeeds, fails permanently, or runs out of time.
     pub(crate) async fn call<Q, A, F, Fut>(
         &self,
         idempotency: Idempotency,
@@ -248,7 +254,8 @@ impl Endpoints {
         }
     }
 
-    /// Between three and five quarters of a wait, so that clients which lost the same leader do not come back together.
+    /// Returns between 3/4 and 5/4 of `wait`, so that clients that lost the same leader do not
+    /// retry in step.
     fn jittered(&self, wait: Duration) -> Duration {
         let quarter = wait / 4;
         let spread = u64::try_from(quarter.as_micros() * 2)
@@ -294,14 +301,15 @@ impl Endpoints {
     }
 }
 
-/// `Some` if an address has a host and a port.
+/// Returns `Some` if an address has a host and a port.
 fn check_address(address: &str) -> Option<()> {
     let (host, port) = address.rsplit_once(':')?;
     let legal = |c: char| c.is_ascii_alphanumeric() || "-_.[]:".contains(c);
     (!host.is_empty() && host.chars().all(legal) && port.parse::<u16>().is_ok()).then_some(())
 }
 
-/// Whether the failure was to open a connection, so that the request surely was not sent.
+/// Returns whether the connection could not be opened, in which case the request was certainly not
+/// sent.
 fn is_connect_error(status: &Status) -> bool {
     let mut cause = Error::source(status);
     while let Some(error) = cause {
@@ -320,7 +328,7 @@ mod tests {
     #[test]
     fn only_what_surely_did_not_arrive_is_sent_again() {
         let cases = [
-            // code, connected, repeatable again?, mutation again?
+            // code, connected, retry if repeatable?, retry if mutation?
             (ErrorCode::NoLeader, true, true, true),
             (ErrorCode::Unavailable, true, true, false),
             (ErrorCode::Unavailable, false, true, true),

@@ -1,12 +1,13 @@
-//! Schedules by what people call them: their ids or their labels.
+//! Finds schedules by id or label.
 
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, Fault};
 
-/// The schedules that a text names: the one of this id, or those of this label, which are one or a pair.
+/// Returns the schedule with this id, or the single schedule or pair with this label.
 ///
 /// # Errors
-/// `NotFound` if there is none, `InvalidArgument` with their ids if several that are no pair have the label.
+/// `NotFound` if there is none. `InvalidArgument`, with their ids, if several schedules that are
+/// not a pair have the label.
 pub fn find_schedules(all: Vec<v1::Schedule>, name: &str) -> Result<Vec<v1::Schedule>, Fault> {
     let id = name.parse::<u64>().ok();
     if let Some(found) = all.iter().find(|it| Some(it.id) == id) {
@@ -36,7 +37,8 @@ pub fn find_schedules(all: Vec<v1::Schedule>, name: &str) -> Result<Vec<v1::Sche
     }
 }
 
-/// Which of a pair is run when its label is named: the incrementals, or the fulls while those cannot run.
+/// Returns the schedule to run for a pair's label: the incremental one, or the full one while
+/// incrementals cannot run.
 #[must_use]
 pub fn schedule_to_run(pair: &[v1::Schedule]) -> Option<&v1::Schedule> {
     let active = |kind: &str| {

@@ -1,19 +1,19 @@
-//! Times that people type, as requests have them.
+//! Converts typed times to the forms that requests use.
 
 use holdfast_types::{Age, AsOf, ErrorCode, Fault, Hlc, Millis, Timestamp, parse_interval};
 
 use crate::zone::{Zone, moved, tidy};
 
-/// Digits of a number of microseconds since 1970, for some centuries.
+/// The number of digits in a count of microseconds since 1970, for the next centuries.
 const MICROS_DIGITS: usize = 16;
-/// Digits of a number of nanoseconds since 1970, as CockroachDB counts.
+/// The number of digits in a count of nanoseconds since 1970, as CockroachDB uses.
 const NANOS_DIGITS: usize = 19;
 
 impl Zone {
-    /// What follows `AS OF`: a time, a time ago, an exact position, or a place in a PostgreSQL server's log.
+    /// Parses the argument of `AS OF`: a time, a time ago, an exact position, or a PostgreSQL LSN.
     ///
     /// # Errors
-    /// `InvalidArgument` if it is none, does not lie in the past, or can be read in two ways.
+    /// `InvalidArgument` if the text is none of these, is not in the past, or is ambiguous.
     pub fn as_of(&self, text: &str, now: Timestamp) -> Result<AsOf, Fault> {
         let text = tidy(text);
         if let Some(position) = position(&text) {
@@ -23,7 +23,7 @@ impl Zone {
             return Ok(as_of);
         }
         if text.eq_ignore_ascii_case("now") {
-            // By the clock of the cluster, which may be behind this one.
+            // Use the cluster's clock, which may be behind the local one.
             return Ok(AsOf::Ago(Millis(0)));
         }
         if let Some(micros) = parse_interval(&text) {
@@ -45,17 +45,19 @@ impl Zone {
         }
     }
 
-    /// How many seconds clocks in this zone are ahead of UTC at an instant that is gone back to; without one, now.
+    /// Returns this zone's offset in seconds ahead of UTC at the as-of instant, or now if there is
+    /// none.
     #[must_use]
     pub fn utc_offset(&self, as_of: Option<AsOf>, now: Timestamp) -> i32 {
         let at = as_of.and_then(|as_of| as_of.instant(now).ok());
         self.offset_at(at.map_or(now, |at| at.wall))
     }
 
-    /// How old backups are that expire: an age as it is, a time as RFC 3339. What is neither is left to the cluster to refuse.
+    /// Parses the cutoff for expiry. Returns an age unchanged, and a time as RFC 3339. Any other
+    /// text is left for the cluster to reject.
     ///
     /// # Errors
-    /// `InvalidArgument` if it can be read in two ways.
+    /// `InvalidArgument` if the text is ambiguous.
     pub fn older_than(&self, text: &str, now: Timestamp) -> Result<String, Fault> {
         let text = tidy(text);
         if Age::read(text.strip_prefix('-').unwrap_or(&text))?.is_some() {
@@ -65,11 +67,11 @@ impl Zone {
         Ok(time.map_or(text, |time| time.to_string()))
     }
 
-    /// When a schedule runs first: a time, or one from now on such as `1h`, as RFC 3339; `now` as it is. What is neither is left to the
-    /// cluster to refuse.
+    /// Parses the time of a schedule's first run. Returns a time, or an interval from now such as
+    /// `1h`, as RFC 3339, and `now` unchanged. Any other text is left for the cluster to reject.
     ///
     /// # Errors
-    /// `InvalidArgument` if it is a time ago, or can be read in two ways.
+    /// `InvalidArgument` if the text is a time ago or is ambiguous.
     pub fn first_run(&self, text: &str, now: Timestamp) -> Result<String, Fault> {
         let text = tidy(text);
         if text.eq_ignore_ascii_case("now") {
@@ -90,10 +92,10 @@ impl Zone {
     }
 }
 
-/// A time span before now.
+/// Converts a negative interval to a time before now.
 ///
 /// # Errors
-/// `InvalidArgument` if it does not lie in the past.
+/// `InvalidArgument` if it is not in the past.
 pub fn ago(micros: i64, shown: &str) -> Result<AsOf, Fault> {
     match micros {
         ..0 => Ok(AsOf::Ago(Millis(micros.unsigned_abs().div_ceil(1000)))),
@@ -105,7 +107,8 @@ pub fn ago(micros: i64, shown: &str) -> Result<AsOf, Fault> {
     }
 }
 
-/// A number as a position: microseconds since 1970, or nanoseconds, as CockroachDB counts; after a point ten digits that order what happened at once.
+/// Parses a number as a position: microseconds since 1970, or nanoseconds as in CockroachDB. Ten
+/// digits after a point order simultaneous events.
 fn position(text: &str) -> Option<AsOf> {
     let (wall, logical) = text.split_once('.').unwrap_or((text, "0000000000"));
     let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,5 +1,6 @@
-//! Watching a job across reconnections: the stream goes on at another coordinator when one is lost or falls silent, and never goes
-//! backwards, because what a coordinator with an older state says is left out.
+//! Watches a job across reconnections. The stream continues at another coordinator when one is lost
+//! or silent. It never goes backwards, because updates from a coordinator with an older state are
+//! skipped.
 
 use futures::StreamExt;
 use holdfast_proto::v1::{GetJobRequest, Job};
@@ -16,7 +17,7 @@ struct JobWatch {
     endpoints: Arc<Endpoints>,
     job: u64,
     stream: Option<Streaming<Job>>,
-    /// Index at which the last job that was handed out was true.
+    /// The applied index of the last job state that was yielded.
     seen: u64,
     over: bool,
 }
@@ -29,7 +30,7 @@ pub fn is_terminal(state: &str) -> bool {
         .any(|known| known.is_terminal() && known.as_str() == state)
 }
 
-/// Starts to watch. The first answer, and with it "no such job", comes before this returns.
+/// Starts a watch. The first response, including "no such job", arrives before this returns.
 pub(crate) async fn watch(endpoints: Arc<Endpoints>, job: u64) -> Result<JobStream, Fault> {
     let stream = open(&endpoints, job).await?;
     let watch = JobWatch {
@@ -65,8 +66,8 @@ async fn open(endpoints: &Endpoints, job: u64) -> Result<Streaming<Job>, Fault> 
 }
 
 impl JobWatch {
-    /// The next state that is not older than the last one. Opening a stream again has the client's patience; beyond it, its fault ends the
-    /// watch.
+    /// Returns the next state that is not older than the last one. Reconnection uses the client's
+    /// retry period, and its error then ends the watch.
     async fn next(&mut self) -> Result<Job, Fault> {
         let silence = self.endpoints.options().watch_silence;
         loop {
@@ -87,13 +88,14 @@ impl JobWatch {
                     }
                     self.lost().await;
                 }
-                // Ended before the job did, or silent.
+                // The stream ended before the job did, or was silent.
                 Ok(Ok(None)) | Err(_) => self.lost().await,
             }
         }
     }
 
-    /// Gives the stream up. The short pause keeps a coordinator that ends every stream at once from being asked in a tight loop.
+    /// Abandons the stream. The short pause avoids a tight loop if a coordinator ends every stream
+    /// immediately.
     async fn lost(&mut self) {
         const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
         self.stream = None;

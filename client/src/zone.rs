@@ -1,31 +1,32 @@
-//! Time zones, and times as people write them.
+//! Time zones, and the parsing of human-readable times.
 
 use holdfast_types::{ErrorCode, Fault, Timestamp, parse_interval};
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
-/// Names of UTC that every machine knows, with or without a list of time zones.
+/// Names of UTC that work on every machine, even without a time zone database.
 const UTC_NAMES: [&str; 6] = ["utc", "etc/utc", "gmt", "zulu", "z", "0"];
 
-/// A time zone: what times without an offset are read in.
+/// The time zone in which times without an offset are interpreted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Zone(TimeZone);
 
 impl Zone {
-    /// UTC.
+    /// Returns the UTC zone.
     #[must_use]
     pub const fn utc() -> Self {
         Self(TimeZone::UTC)
     }
 
-    /// The time zone of this process: that of `TZ`, or else of the machine; UTC if neither is known.
+    /// Returns this process's time zone: that of `TZ`, or else the machine's. Falls back to UTC.
     #[must_use]
     pub fn of_machine() -> Self {
         Self(TimeZone::system())
     }
 
-    /// The zone of this name, such as `Europe/Berlin`, or of this POSIX text, such as `EST5EDT`; `None` if the machine knows none.
+    /// Returns the zone for a name such as `Europe/Berlin`, or a POSIX string such as `EST5EDT`.
+    /// Returns `None` if the zone is unknown on this machine.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let name = name.trim();
@@ -36,7 +37,7 @@ impl Zone {
         zone.ok().map(Self)
     }
 
-    /// A time in this zone, with its offset: `2026-12-22 06:00:00.5+01`.
+    /// Formats a time in this zone, with its offset: `2026-12-22 06:00:00.5+01`.
     #[must_use]
     pub fn show(&self, time: Timestamp) -> String {
         let time = calendar(time);
@@ -44,17 +45,19 @@ impl Zone {
         format!("{shown}{}", self.0.to_offset(time))
     }
 
-    /// How many seconds clocks in this zone are ahead of UTC.
+    /// Returns this zone's offset at `time`, in seconds ahead of UTC.
     pub(crate) fn offset_at(&self, time: Timestamp) -> i32 {
         self.0.to_offset(calendar(time)).seconds()
     }
 
-    /// Reads a time: a date with a time of day, or alone for its beginning; with an offset, the name of a zone, or in this one; `now`, `10 minutes ago`,
-    /// `yesterday 18:00`. `None` if it is no time, or one before 1970.
+    /// Parses a date with a time of day, or a date alone, which means the start of that day. An
+    /// offset or a zone name may follow, and this zone is the default. Also accepts `now`, `10
+    /// minutes ago` and `yesterday 18:00`. Returns `None` if the text is not a time, or is
+    /// before 1970.
     ///
     /// # Errors
-    /// `InvalidArgument` for a date whose parts are in another order, for an abbreviation of a zone, and for a time that daylight saving skips or
-    /// repeats. The hint says what to write.
+    /// `InvalidArgument` for a date with its parts in another order, for a zone abbreviation, and
+    /// for a time that daylight saving skips or repeats. The hint gives the correct form.
     pub fn read(&self, text: &str, now: Timestamp) -> Result<Option<Timestamp>, Fault> {
         let text = tidy(text);
         if text.eq_ignore_ascii_case("now") {
@@ -96,7 +99,8 @@ impl Zone {
         Ok(time.and_then(timestamp))
     }
 
-    /// The last time at which a clock in this zone showed a time of day such as `06:00`; `None` if the text is none.
+    /// Returns the most recent occurrence in this zone of a time of day such as `06:00`, or `None`
+    /// if the text is not a time of day.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -115,7 +119,7 @@ impl Zone {
         Ok(None)
     }
 
-    /// The text with a date in the place of `today`, `yesterday` or `tomorrow`.
+    /// Replaces `today`, `yesterday` or `tomorrow` with a date.
     fn with_date(&self, text: &str, now: Timestamp) -> String {
         let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
         let today = self.0.to_datetime(calendar(now)).date();
@@ -131,11 +135,13 @@ impl Zone {
         }
     }
 
-    /// The instant at which a clock in this zone shows a time, or at which a day begins; `None` beyond the calendar.
+    /// Returns the instant of a local time in this zone, or of the start of a day. Returns `None`
+    /// if it is outside the calendar's range.
     fn instant(&self, date: Date, time: Option<Time>) -> Result<Option<jiff::Timestamp>, Fault> {
         let shown = DateTime::from_parts(date, time.unwrap_or_default());
         if time.is_none() {
-            // Where clocks are changed at midnight, this is the first of two midnights, or the first time after a midnight that does not exist.
+            // If clocks change at midnight, this is the first of two midnights, or the first time
+            // after a skipped midnight.
             return Ok(self.0.to_timestamp(shown).ok());
         }
         let (offsets, what) = match self.0.to_ambiguous_timestamp(shown).offset() {
@@ -160,7 +166,8 @@ impl Zone {
     }
 }
 
-/// A zone after a time. Abbreviations are refused: `CET` is said in summer too, and `IST` in three countries.
+/// Parses the zone name after a time. Abbreviations are rejected: people also write `CET` in
+/// summer, and three countries use `IST`.
 fn named_in_text(name: &str) -> Result<Zone, Fault> {
     let is_sure = name.contains('/') || UTC_NAMES.contains(&name.to_ascii_lowercase().as_str());
     let zone = is_sure.then(|| Zone::named(name)).flatten();
@@ -173,7 +180,8 @@ fn named_in_text(name: &str) -> Result<Zone, Fault> {
     })
 }
 
-/// What to write for a date whose parts are in another order, or have something else between them.
+/// Builds an error that suggests the correct form of a date whose parts have another order or
+/// separator.
 fn other_order(text: &str) -> Option<Fault> {
     let end = text.find([' ', 'T']).unwrap_or(text.len());
     let (date, time) = text.split_at(end);
@@ -206,7 +214,7 @@ fn other_order(text: &str) -> Option<Fault> {
     })
 }
 
-/// The text as it would be typed in a terminal: word processors and web pages put other quotation marks, dashes and blanks into it.
+/// Normalises the quotation marks, dashes and spaces that word processors and web pages insert.
 pub(crate) fn tidy(text: &str) -> String {
     let plain = text.chars().map(|letter| match letter {
         '\u{2010}'..='\u{2015}' | '\u{2212}' => '-',
@@ -217,7 +225,7 @@ pub(crate) fn tidy(text: &str) -> String {
     plain.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// A time moved by so many microseconds; `None` if that is before 1970.
+/// Adds `micros` to a time. Returns `None` if the result is before 1970.
 pub(crate) fn moved(time: Timestamp, micros: i64) -> Option<Timestamp> {
     let moved = time.as_micros().checked_add_signed(micros);
     moved.map(Timestamp::from_micros)
@@ -369,7 +377,7 @@ mod tests {
             ("utc", "2026-07-01 00:00:00+00"),
             ("Europe/berlin", "2026-07-01 02:00:00+02"),
             ("Asia/Kolkata", "2026-07-01 05:30:00+05:30"),
-            // Zones of Java's driver, whose offsets are those of POSIX: to the west.
+            // Java's driver sends zones with POSIX offsets, which are positive to the west.
             ("GMT-02:00", "2026-07-01 02:00:00+02"),
         ] {
             let zone = Zone::named(name).expect(name);

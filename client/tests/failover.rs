@@ -1,4 +1,5 @@
-//! The client against coordinators that refuse, lose answers, hang, and fall behind, over real loopback sockets.
+//! Tests the client over real loopback sockets against coordinators that refuse, lose responses,
+//! hang and lag.
 
 use futures::stream::{BoxStream, StreamExt};
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
@@ -17,13 +18,13 @@ use tonic::{Request, Response, Status};
 enum Act {
     Serve,
     NoLeader,
-    /// Do it, and lose the answer.
+    /// Executes the call, but loses the response.
     LoseAnswer,
     Hang,
     Refuse(ErrorCode),
 }
 
-/// What several fake coordinators share.
+/// The state that several fake coordinators share.
 #[derive(Debug, Default)]
 struct Ledger {
     keys: BTreeMap<String, u64>,
@@ -62,7 +63,7 @@ impl Fake {
 
 macro_rules! unused {
     ($($method:ident($request:ident) -> $answer:ident),* $(,)?) => {$(
-        // As `async_trait` writes it: the attribute does not see into macros.
+        // Written as `async_trait` would expand it, because the attribute cannot see into macros.
         fn $method<'a, 'b>(
             &'a self,
             _: Request<v1::$request>,
@@ -179,7 +180,7 @@ impl Control for Fake {
     }
 }
 
-/// Starts a fake coordinator and gives its address.
+/// Starts a fake coordinator and returns its address.
 async fn start(
     env: &Env,
     ledger: &Arc<Mutex<Ledger>>,
@@ -212,7 +213,7 @@ fn client(env: &Env, addresses: &[String]) -> GrpcClient {
     GrpcClient::new(env.clone(), addresses, options).expect("legal addresses")
 }
 
-/// An address that nobody listens on.
+/// Returns an address on which nothing listens.
 async fn dead(env: &Env) -> String {
     let listener = env.net.listen("127.0.0.1:0").await.expect("a free port");
     listener.local_address()
@@ -254,7 +255,7 @@ async fn a_submission_whose_answer_was_lost_makes_one_job() {
     let answer = client.submit_backup(backup()).await.expect("in the end");
     assert!(answer.existed);
     assert_eq!(ledger.lock().expect("lock").keys.len(), 1);
-    // Another submission is another job.
+    // A new submission creates a new job.
     let other = client.submit_backup(backup()).await.expect("accepted");
     assert_ne!(other.job, answer.job);
 }

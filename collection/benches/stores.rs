@@ -1,9 +1,11 @@
-//! What stores cost whoever writes to them and reads from them: `cargo bench -p holdfast-collection`.
+//! Measures the cost of writing to and reading from stores: `cargo bench -p holdfast-collection`.
 //!
-//! The same tuple file is put under many names into a store, and read again, by the calls that workers use: length and digest of every object are
-//! compared. Servers are real ones, started here, each in its own process, so that the processor time of this process is the client's. Rounds of all
-//! stores alternate. A directory is the plainest store that lasts; everything else is shown as a ratio to it as well. Each is measured once more
-//! with the objects encrypted, and what digests alone cost is a line of its own.
+//! The same tuple file is written to a store under many names and read back, with the calls that
+//! workers use. These verify the length and digest of every object. Real servers run in their own
+//! processes, so this process's CPU time is the client's. The rounds of all stores alternate.
+//!
+//! A directory is the simplest durable store, so all results are also shown as ratios to it. Each
+//! store is also measured with encryption, and the cost of digests alone has its own line.
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -17,21 +19,22 @@ use holdfast_types::{Digest, Epoch, JobId, LayerPath, ObjectRef, TaskId};
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 
-/// Bytes of an object: about what a part of 16 MiB becomes. All that is written must fit into the servers of the tests.
+/// The size of an object in bytes, about the stored size of a 16 MiB part. All written data must
+/// fit into the test servers.
 const OBJECT: usize = 8 << 20;
-/// Objects that a round writes and reads.
+/// The number of objects that a round writes and reads.
 const OBJECTS: u32 = 8;
-/// Requests at once.
+/// The number of concurrent requests.
 const STREAMS: usize = 2;
-/// Rounds, after one that does not count.
+/// The number of rounds after the warm-up round.
 const ROUNDS: usize = 3;
 
-/// Seconds that this process has computed, in user and kernel mode.
+/// Returns this process's CPU seconds, in user and kernel mode.
 fn computed() -> f64 {
     seconds(ClockId::ProcessCPUTime)
 }
 
-/// Seconds that have passed.
+/// Returns the elapsed seconds.
 fn passed() -> f64 {
     seconds(ClockId::Monotonic)
 }
@@ -41,7 +44,7 @@ fn seconds(clock: ClockId) -> f64 {
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
-/// A tuple file that does not compress, as long as an object is to be.
+/// Builds an incompressible tuple file of the object size.
 fn object() -> (Bytes, TupleFileSummary) {
     let mut writer = TupleFileWriter::new(1, TupleFileOptions::default()).expect("a level");
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
@@ -60,14 +63,14 @@ fn object() -> (Bytes, TupleFileSummary) {
     writer.finish().expect("closes")
 }
 
-/// A store, and what was measured of it.
+/// A store and its measurements.
 struct Subject {
     name: String,
     store: CollectionStore,
     rounds: Vec<Timings>,
 }
 
-/// Seconds for 10^9 bytes.
+/// Seconds per 10^9 bytes.
 #[derive(Clone, Copy)]
 struct Timings {
     write_computed: f64,
@@ -89,7 +92,7 @@ impl Subject {
         }
     }
 
-    /// The same store, with encrypted objects.
+    /// Returns the same store with encrypted objects.
     fn encrypted(&self) -> Self {
         let key = DataKey::from_slice(&[7; 32]).expect("32 bytes");
         Self {
@@ -99,7 +102,8 @@ impl Subject {
         }
     }
 
-    /// Writes objects under names that nobody had, and reads them. `round` is different each time, for each subject.
+    /// Writes objects under unused names, and reads them back. `round` must differ for every call
+    /// and subject.
     async fn measure(&self, round: u64, file: &Bytes, summary: &TupleFileSummary) -> Timings {
         let path = LayerPath::full("2026/12/01-120000.00");
         let task = TaskId {
@@ -110,7 +114,7 @@ impl Subject {
         let started = (computed(), passed());
         let objects: Vec<ObjectRef> = stream::iter(0..OBJECTS)
             .map(|number| {
-                // Memory of its own, as a writer's.
+                // Use a fresh buffer, as a real writer does.
                 let chunks = vec![file.to_vec().into()];
                 self.store.put_tuples(&path, name(number), chunks, summary)
             })
@@ -145,7 +149,7 @@ impl Subject {
     }
 }
 
-/// Seconds that the digest of 10^9 bytes takes.
+/// Returns the seconds needed to digest 10^9 bytes.
 fn digesting(file: &Bytes) -> f64 {
     let mut rounds: Vec<f64> = (0..=ROUNDS)
         .map(|_| {
@@ -188,7 +192,7 @@ async fn main() {
         for subject in &mut subjects {
             number += 1;
             let measured = subject.measure(number, &file, &summary).await;
-            // The first opens connections.
+            // The first round opens the connections.
             if round > 0 {
                 subject.rounds.push(measured);
             }

@@ -1,4 +1,4 @@
-//! Short names for single backups.
+//! Short ids of individual backups.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -8,16 +8,19 @@ use std::str::FromStr;
 
 use crate::names::named_end;
 
-/// Bytes of a time in an id: enough for the milliseconds of some thousand years.
+/// The bytes per time in an id, enough for several thousand years in milliseconds.
 const WIDTH: usize = 6;
-/// Directories tell times to a hundredth of a second.
+/// Directory names record times to a hundredth of a second.
 const RESOLUTION: u64 = 10;
 
-/// A backup of a collection by a short name, which lists give and restores take.
+/// The short id of a backup in a collection. Listings show it, and restores accept it.
 ///
-/// It is made of two times: where the chain's full ends, and where the backup itself does, both as their directories tell them. So it names the same
-/// backup on every copy of the collection, and two layers that end together (one may be the merger of others) are one backup. As text it is the
-/// URL-safe base64 of both in milliseconds; of a full, which is its own chain's, there is one.
+/// It consists of the end of the chain's full and the end of the backup itself, both as recorded in
+/// their directory names. It therefore identifies the same backup in every copy of the collection.
+/// Two layers with the same end (one may be a merge of others) are the same backup.
+///
+/// The text form is the URL-safe base64 of both times in milliseconds. For a full, the two are
+/// equal and only one is encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackupId {
     full: u64,
@@ -25,7 +28,7 @@ pub struct BackupId {
 }
 
 impl BackupId {
-    /// The backup that a layer completes.
+    /// Returns the id of the backup that a layer completes.
     #[must_use]
     pub fn of(layer: &LayerPath) -> Self {
         Self {
@@ -34,7 +37,7 @@ impl BackupId {
         }
     }
 
-    /// The directory of its chain's full.
+    /// Returns the directory of the chain's full.
     #[must_use]
     pub fn full(&self) -> String {
         full_subdir(Timestamp::from_millis(self.full))
@@ -56,7 +59,7 @@ impl fmt::Display for BackupId {
 impl FromStr for BackupId {
     type Err = Fault;
 
-    /// Reads the one spelling of an id.
+    /// Parses an id. Only the canonical spelling is accepted.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let read = |bytes: &[u8]| {
             bytes

@@ -1,13 +1,13 @@
-//! The claim on a layer's directory: which job writes there.
+//! The claim that reserves a layer's directory for one job.
 
 use holdfast_types::{ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath};
 
-/// Who writes a layer. Stored once, before anything else, as a short text.
+/// The job that writes a layer. The claim is a short text, stored once before any other object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Claim {
-    /// The cluster.
+    /// The job's cluster.
     pub cluster: ClusterId,
-    /// Its job.
+    /// The job.
     pub job: JobId,
 }
 
@@ -15,7 +15,7 @@ pub struct Claim {
 const HEAD: &str = "holdfast-claim 1";
 
 impl Claim {
-    /// The claim as it is stored; its last line is the digest of those before.
+    /// Encodes the claim for storage. The last line is the digest of the preceding lines.
     #[must_use]
     pub fn encode(&self) -> String {
         let text = format!("{HEAD}\ncluster {}\njob {}\n", self.cluster, self.job);
@@ -23,10 +23,10 @@ impl Claim {
         format!("{text}digest {digest}\n")
     }
 
-    /// Reads a stored claim.
+    /// Decodes a stored claim.
     ///
     /// # Errors
-    /// `Corrupted` if it is anything else.
+    /// `Corrupted` if the bytes are not a valid claim.
     pub fn decode(bytes: &[u8]) -> Result<Self, Fault> {
         let parse = || {
             let mut lines = std::str::from_utf8(bytes).ok()?.lines();
@@ -40,7 +40,7 @@ impl Claim {
         parse().ok_or_else(|| Fault::new(ErrorCode::Corrupted, "a layer's claim is damaged"))
     }
 
-    /// The error for a layer that somebody else claimed.
+    /// Builds the error for a layer that another job has claimed.
     pub(crate) fn taken(&self, path: &LayerPath) -> Fault {
         Fault::new(
             ErrorCode::FailedPrecondition,

@@ -1,6 +1,6 @@
-//! Stores in clouds: what their URIs mean, and clients for them.
+//! Cloud stores: the meaning of their URIs, and their clients.
 //!
-//! `object_store` does its own network I/O, retries and waiting: this is the only place that lets it.
+//! `object_store` does its own network I/O, retries and backoff. Only this module allows it to.
 
 mod assume_role;
 mod azure;
@@ -24,13 +24,14 @@ use crate::options::StoreOptions;
 use crate::uri::parameters::{Parameters, invalid, name};
 use crate::uri::{CollectionUri, Scheme};
 
-/// How often a client sends a request again by itself. Calls are repeated on top of that, and jobs on top of these.
+/// The number of retries within the client. Calls are retried on top of these, and jobs on top of
+/// calls.
 const RETRIES: usize = 3;
-/// The longest that it does so.
+/// The time limit for the client's own retries.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
-/// How credentials come.
+/// The ways to supply credentials.
 pub(crate) const AUTH: [&str; 2] = ["specified", "implicit"];
 const IMPLICIT: &str = "implicit";
 
@@ -52,10 +53,10 @@ impl ClientContext {
         }
     }
 
-    /// The settings of every client.
+    /// Returns the settings common to all clients.
     ///
     /// # Errors
-    /// `InvalidArgument` if the certificates of the process cannot be read.
+    /// `InvalidArgument` if the process's certificates cannot be parsed.
     fn client(&self, endpoint: Option<&str>) -> Result<ClientOptions, Fault> {
         let mut options = ClientOptions::new()
             .with_timeout_disabled()
@@ -84,7 +85,7 @@ impl ClientContext {
         client.map_err(|error| refused(uri, &error))
     }
 
-    /// Whether credentials may come from the process's environment.
+    /// Checks that credentials may come from the process's environment.
     fn check_implicit(&self) -> Result<(), Fault> {
         match self.options.implicit_credentials {
             true => Ok(()),
@@ -96,7 +97,7 @@ impl ClientContext {
         }
     }
 
-    /// Whether a service of one's own choosing may be talked to.
+    /// Checks that a custom endpoint is allowed, if one is given.
     fn check_endpoint(&self, endpoint: Option<&str>) -> Result<(), Fault> {
         match endpoint {
             Some(_) if !self.options.custom_endpoints => Err(Fault::new(
@@ -109,7 +110,7 @@ impl ClientContext {
     }
 }
 
-/// Whether an endpoint is without TLS.
+/// Returns whether an endpoint has no TLS.
 fn is_plain(endpoint: &str) -> bool {
     endpoint.starts_with("http://")
 }
@@ -134,7 +135,7 @@ fn retry() -> RetryConfig {
     }
 }
 
-/// Checks what parameters mean, together.
+/// Checks that the parameters are valid in combination.
 ///
 /// # Errors
 /// `InvalidArgument`, naming the parameter.
@@ -147,10 +148,10 @@ pub(crate) fn check(uri: &CollectionUri) -> Result<(), Fault> {
     }
 }
 
-/// A client of a store, rooted at the collection. Nothing is sent yet.
+/// Creates a store client rooted at the collection, without sending a request.
 ///
 /// # Errors
-/// `FailedPrecondition` if credentials are missing or may not be used here.
+/// `FailedPrecondition` if credentials are missing or not allowed in this process.
 pub(crate) fn open(
     uri: &CollectionUri,
     context: &ClientContext,
@@ -173,7 +174,8 @@ pub(crate) fn open(
     })
 }
 
-/// Whether credentials come from the environment; if so, none of `given` may be given.
+/// Returns whether credentials come from the environment. If so, none of the `given` parameters may
+/// be set.
 fn is_implicit(parameters: &Parameters, given: &[&str]) -> Result<bool, Fault> {
     if parameters.word(name::AUTH, &AUTH)? != Some(IMPLICIT) {
         return Ok(false);
@@ -187,7 +189,7 @@ fn is_implicit(parameters: &Parameters, given: &[&str]) -> Result<bool, Fault> {
     }
 }
 
-/// The error for a URI that can be read, but not opened.
+/// Builds the error for a valid URI that lacks credentials.
 fn missing(uri: &CollectionUri, needed: &str) -> Fault {
     Fault::new(
         ErrorCode::FailedPrecondition,
@@ -196,7 +198,8 @@ fn missing(uri: &CollectionUri, needed: &str) -> Fault {
     .hint("docs/STORAGE.md says how credentials are given, and what AUTH=implicit uses")
 }
 
-/// What a builder of `object_store` refuses. Its errors name settings and never their values.
+/// Converts an error of an `object_store` builder. Such errors name settings, but never their
+/// values.
 fn refused(uri: &CollectionUri, error: &object_store::Error) -> Fault {
     Fault::new(
         ErrorCode::InvalidArgument,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::error::fault;
 
-/// The longest that a small operation may take, and that a stream may stand still.
+/// The deadline for a small operation, and for a stalled stream.
 pub(crate) const CALL_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Runs one call of a store under a deadline.

@@ -9,7 +9,7 @@ use object_store::path::Path;
 use crate::layout;
 use crate::store::{CollectionStore, READS, damaged};
 
-/// Bytes of a file list that are held at once.
+/// The number of bytes of a file list that are held in memory at once.
 const WINDOW: u64 = 1 << 20;
 
 /// The position of a stream of entries.
@@ -23,22 +23,22 @@ struct EntryCursor {
 
 /// The part that is being read.
 struct OpenPart {
-    /// Where it is.
+    /// The store that contains the part.
     store: CollectionStore,
     part: PartRef,
     at: Path,
     reader: PartReader,
-    /// What it takes to read it; unknown before its first bytes are asked for.
+    /// The framing needed to read the part, or `None` before the first read.
     frame: Option<Frame>,
-    /// Bytes of its content that were read.
+    /// The number of content bytes read so far.
     offset: u64,
-    /// How often the bytes at hand were asked for again.
+    /// The number of the current attempt to read these bytes.
     attempt: u32,
 }
 
 impl CollectionStore {
-    /// All entries of a layer's file list, in order, in batches of bounded size. The stream ends after its first error; a list is
-    /// complete when the stream ends without one.
+    /// Streams all entries of a layer's file list in order, in batches of bounded size. The stream
+    /// ends after its first error. The list is complete if the stream ends without one.
     #[must_use]
     pub fn entries(&self, layer: &Layer) -> BoxStream<'static, Result<Vec<ManifestEntry>, Fault>> {
         self.placements().note(&layer.manifest);
@@ -89,7 +89,8 @@ impl EntryCursor {
                         self.close()?;
                     }
                 }
-                // The line may have damaged what the store still has, the version of the format included.
+                // The bytes, including the format version, may have been corrupted in transit while
+                // the stored copy is intact.
                 Err(fault)
                     if matches!(fault.code, ErrorCode::Corrupted | ErrorCode::Unsupported)
                         && open.attempt < READS =>
@@ -102,7 +103,7 @@ impl EntryCursor {
         }
     }
 
-    /// Checks the part that was read to its end against the manifest.
+    /// Checks a completely read part against the manifest.
     fn close(&mut self) -> Result<(), Fault> {
         let Some(open) = self.current.take() else {
             return Ok(());
@@ -111,7 +112,8 @@ impl EntryCursor {
             .reader
             .finish()
             .map_err(|fault| fault.context(&open.at))?;
-        // Of an encrypted part, length and digest are those of what is stored, which every chunk's tag vouches for.
+        // An encrypted part's length and digest refer to the stored bytes, which the tags of the
+        // chunks already authenticate.
         let is_named = match open.store.envelope().is_sealed() {
             true => found.entries == open.part.entries,
             false => {
@@ -134,7 +136,7 @@ impl EntryCursor {
 }
 
 impl OpenPart {
-    /// Reads on; whether there was anything left.
+    /// Reads more bytes, and returns whether any were left.
     async fn feed(&mut self) -> Result<bool, Fault> {
         let store = &self.store;
         let frame = match &self.frame {
@@ -148,7 +150,7 @@ impl OpenPart {
         };
         let end = frame.length().min(self.offset.saturating_add(WINDOW));
         if self.offset >= end {
-            // A length that was damaged on its way asks for bytes that there are not.
+            // A length that was corrupted in transit can point past the end.
             let sound = self.reader.rewind();
             let is_short = sound < frame.length() && self.attempt < READS;
             if is_short {

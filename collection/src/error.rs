@@ -1,4 +1,4 @@
-//! Errors of stores, as errors of ours.
+//! Converts store errors to our own errors.
 
 use holdfast_types::{ErrorCode, Fault, Party};
 use object_store::Error;
@@ -6,10 +6,11 @@ use std::io;
 
 use crate::error_response::{ErrorResponse, ResponseClass};
 
-/// The action whose refusal is no failure of a job.
+/// The only action that a store may refuse without failing a job.
 pub(crate) const REMOVING: &str = "removing";
 
-/// What a store's error means. `action` says what was being done: `writing`, `reading`, `listing`, `removing`.
+/// Converts a store's error. `action` is the failed operation: `writing`, `reading`, `listing` or
+/// `removing`.
 pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
     let at = |code, what: &str| Fault::new(code, format!("{action} {place}: {what}"));
     if let Some(fault) = holdfast_http::policy_error(error) {
@@ -46,13 +47,14 @@ pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
                 "a file is where a directory should be, or the other way round",
             )
             .hint("choose another location, or remove what is in the way"),
-            // Everything else may pass: networks, busy disks, servers that restart, sessions that are renewed.
+            // Everything else may be transient: network errors, busy disks, server restarts and
+            // session renewals.
             _ => at(ErrorCode::Unavailable, &shortened(error.to_string())),
         },
     }
 }
 
-/// The error for a response whose meaning is known. `words` are the server's own.
+/// Builds the error for a classified response. `words` is the server's own text.
 fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> Fault {
     let (code, what, hint) = match meaning {
         ResponseClass::Exists if action == REMOVING => (
@@ -114,7 +116,7 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
     }
 }
 
-/// The longest text of a store that an error repeats.
+/// The maximum length of a store's text in an error.
 const LONGEST: usize = 600;
 
 fn shortened(text: String) -> String {
@@ -124,7 +126,8 @@ fn shortened(text: String) -> String {
     }
 }
 
-/// Whether a store refuses to let an object go, and will a moment later too. Some may write and not remove: what is left costs room, and nothing else.
+/// Returns whether a store permanently refuses to remove an object. Some stores allow writes but no
+/// removals, and the leftovers only cost space.
 pub(crate) fn is_refused_removal(fault: &Fault) -> bool {
     matches!(
         fault.code,
@@ -132,7 +135,7 @@ pub(crate) fn is_refused_removal(fault: &Fault) -> bool {
     )
 }
 
-/// The kind of the I/O error at the root of a store's error, if there is one.
+/// Returns the kind of the I/O error behind a store's error, if there is one.
 fn io_kind(error: &Error) -> Option<io::ErrorKind> {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = cause {
@@ -144,12 +147,13 @@ fn io_kind(error: &Error) -> Option<io::ErrorKind> {
     None
 }
 
-/// An error of one of the stores, with its number.
+/// Attributes an error to the store with this number.
 pub(crate) fn of_store(number: usize, fault: Fault) -> Fault {
     fault.blame(Party::Store(u16::try_from(number).unwrap_or(u16::MAX)))
 }
 
-/// Whether an error may pass within a second. A full store stays full; a damaged answer may have been damaged on its way.
+/// Returns whether an error may clear within a second. A full store stays full, but a response may
+/// have been corrupted in transit.
 pub(crate) fn may_pass(fault: &Fault) -> bool {
     fault.code == ErrorCode::Corrupted
         || (fault.is_retryable() && fault.code != ErrorCode::StorageFull)

@@ -1,39 +1,40 @@
-//! What the error response of a cloud's store means. The codes are those of S3, of Google Cloud Storage's XML API, and of Azure Blob Storage; the
-//! status decides where a service names no code.
+//! Classifies the error responses of cloud stores. The codes are those of S3, Google Cloud
+//! Storage's XML API and Azure Blob Storage. The HTTP status decides if a service gives no code.
 
 use http::StatusCode;
 use std::error::Error;
 
-/// How the client's errors, and ours, begin when a server answered with an error status.
+/// The prefix of the client's errors, and ours, when a server responded with an error status.
 const STATUS: &str = "Server returned non-2xx status code: ";
-/// What the client says of a redirection that leads nowhere.
+/// The client's message for a redirect without a destination.
 const BARE_REDIRECT: &str = "Received redirect without LOCATION";
-/// The longest message of a server that is repeated.
+/// The maximum length of a server's message in an error.
 const LONGEST_MESSAGE: usize = 300;
 
 /// The class of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ResponseClass {
-    /// The object exists, and may be neither replaced nor removed: a condition of the request says so, or a lock, a policy, a hold or a lease.
+    /// The object exists and may not be replaced or removed, because of a request condition, a
+    /// lock, a policy, a hold or a lease.
     Exists,
-    /// Nothing was done, and the same request may succeed later.
+    /// The request had no effect, and a retry may succeed.
     Busy,
-    /// The credentials are good, and do not allow it.
+    /// The credentials are valid, but do not permit the operation.
     Denied,
     /// The credentials are not accepted.
     BadCredentials,
-    /// The object is in an archive, from which it must be fetched first.
+    /// The object is archived, and must be retrieved first.
     Archived,
-    /// The key that the store encrypts with cannot be used.
+    /// The store's own encryption key is unusable.
     KeyUnusable,
     NoBucket,
     WrongRegion,
     Full,
-    /// The service does not know this operation.
+    /// The service does not support this operation.
     NotOffered,
 }
 
-/// The codes of all services. No two of them use one code for different things.
+/// The error codes of all services. No code has different meanings in two services.
 const CODES: [(ResponseClass, &[&str]); 10] = [
     (
         ResponseClass::Exists,
@@ -50,7 +51,8 @@ const CODES: [(ResponseClass, &[&str]); 10] = [
     (
         ResponseClass::Busy,
         &[
-            // A write of the same name was going on: S3 stored nothing, and wants the request again.
+            // Another write of the same name was in progress. S3 stored nothing, and expects a
+            // retry.
             "ConditionalRequestConflict",
             "OperationAborted",
             "InternalError",
@@ -62,17 +64,17 @@ const CODES: [(ResponseClass, &[&str]); 10] = [
             "SlowDown",
             "Throttling",
             "ThrottlingException",
-            // Damaged on its way.
+            // Corrupted in transit.
             "BadDigest",
             "IncompleteBody",
             "Md5Mismatch",
             "XAmzContentSHA256Mismatch",
-            // Sessions are renewed, and clocks are set.
+            // These clear when a session is renewed or a clock is corrected.
             "ExpiredToken",
             "ExpiredTokenException",
             "RequestTimeTooSkewed",
             "TokenRefreshRequired",
-            // The container of this name is being removed, and may be made again.
+            // A container of this name is being removed, and may be created again.
             "ContainerBeingDeleted",
         ],
     ),
@@ -143,15 +145,16 @@ const CODES: [(ResponseClass, &[&str]); 10] = [
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ErrorResponse {
     status: Option<StatusCode>,
-    /// The service's own word for the error.
+    /// The service's error code.
     code: Option<String>,
     message: Option<String>,
 }
 
 impl ErrorResponse {
-    /// The response behind an error of a client; `None` if no server answered, or none of a cloud.
+    /// Extracts the response from a client's error. Returns `None` unless a cloud server responded.
     pub(crate) fn of(error: &(dyn Error + 'static)) -> Option<Self> {
-        // The innermost error has the response alone; those around it add names and addresses, which are not the server's.
+        // Only the innermost error is the pure response. The outer ones add names and addresses
+        // that do not come from the server.
         let mut innermost = error;
         while let Some(cause) = innermost.source() {
             innermost = cause;
@@ -172,7 +175,7 @@ impl ErrorResponse {
         (response != Self::default()).then_some(response)
     }
 
-    /// What it means; `None` if it may mean anything.
+    /// Classifies the response, or returns `None` if it is inconclusive.
     pub(crate) fn meaning(&self) -> Option<ResponseClass> {
         let of_code = self.code.as_deref().and_then(|code| {
             let found = CODES.iter().find(|(_, codes)| codes.contains(&code));
@@ -189,7 +192,7 @@ impl ErrorResponse {
         })
     }
 
-    /// The server's own words, in brackets; nothing if it gave none.
+    /// Returns the server's code and message in parentheses, or an empty string if it gave neither.
     pub(crate) fn words(&self) -> String {
         match (&self.code, &self.message) {
             (Some(code), Some(message)) => format!(" ({code}: {message})"),
@@ -199,7 +202,7 @@ impl ErrorResponse {
     }
 }
 
-/// The error for a response to a request of ours, as the client words its own.
+/// Builds the error for a response to one of our own requests, in the client's format.
 pub(crate) fn error(
     store: &'static str,
     path: &str,
@@ -216,7 +219,8 @@ pub(crate) fn error(
     }
 }
 
-/// The text of the first XML element of a name. Azure puts a request's id and time on further lines of its messages.
+/// Returns the first line of the first XML element with this name. Azure puts the request id and
+/// time on further lines of its messages.
 fn element(text: &str, name: &str) -> Option<String> {
     let (_, rest) = text.split_once(&format!("<{name}>"))?;
     let (inner, _) = rest.split_once(&format!("</{name}>"))?;

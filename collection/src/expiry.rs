@@ -1,8 +1,9 @@
-//! Removing whole chains: mark → validate → delete.
+//! Removes whole chains: mark → validate → delete.
 //!
-//! A chain that is to go is marked first, by an object that names when and by whom. From then on no reader of the collection takes it for a backup,
-//! and no writer goes on with it, so that it does not matter where a removal is cut off: whoever expires next finds the mark, and finishes.
-//! `docs/FORMAT.md` (2.5) says why the order is safe for readers that know of no mark, too.
+//! A chain is first marked with an object that records when it expired and by which job. From then
+//! on, readers no longer treat it as a backup, and writers do not extend it. A removal may
+//! therefore be interrupted at any point: the next expiry finds the mark and finishes it.
+//! `docs/FORMAT.md` (2.5) explains why the order is also safe for readers that ignore marks.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -21,23 +22,24 @@ use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE};
 
 /// The first line of a mark.
 const HEAD: &str = "holdfast-expired 1";
-/// The first line of what stays on record of a chain that is gone.
+/// The first line of the record of a removed chain.
 const REMOVED_HEAD: &str = "holdfast-removed 1";
-/// Objects that are listed before they are removed.
+/// The number of objects that are listed before they are removed.
 const BATCH: usize = 1000;
 
-/// That a chain has expired: by which job of which cluster, and when. Stored as a short text.
+/// Records that a chain has expired, with the job, its cluster and the time. It is stored as a
+/// short text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpiryMark {
     /// The directory of the chain's full.
     pub full: String,
-    /// The cluster.
+    /// The cluster of the expiry job.
     pub cluster: ClusterId,
-    /// Its job.
+    /// The expiry job.
     pub job: JobId,
     /// When the job was accepted.
     pub at: Timestamp,
-    /// How many stores it was given: what is left may lie in any of them.
+    /// The number of stores that the job was given. Remaining objects may be in any of them.
     pub stores: usize,
 }
 
@@ -53,16 +55,16 @@ impl ExpiryMark {
         format!("full {full}\ncluster {cluster}\njob {job}\nat {at}\nstores {stores}\n")
     }
 
-    /// The mark as it is stored; its last line is the digest of those before.
+    /// Encodes the mark for storage. The last line is the digest of the preceding lines.
     #[must_use]
     pub fn encode(&self) -> String {
         signed(format!("{HEAD}\n{}", self.body()))
     }
 
-    /// Reads a stored mark.
+    /// Decodes a stored mark.
     ///
     /// # Errors
-    /// `Corrupted` if it is anything else.
+    /// `Corrupted` if the bytes are not a valid mark.
     pub fn decode(bytes: &[u8]) -> Result<Self, Fault> {
         let parse = || {
             let mut lines = std::str::from_utf8(bytes).ok()?.lines();
@@ -84,7 +86,7 @@ impl ExpiryMark {
         })
     }
 
-    /// What stays on record once the chain is gone.
+    /// Encodes the record that remains after the chain is removed.
     fn removed(&self, report: &ExpiryReport) -> String {
         signed(format!(
             "{REMOVED_HEAD}\n{}objects {}\nbytes {}\n",
@@ -100,41 +102,42 @@ fn signed(text: String) -> String {
     format!("{text}digest {digest}\n")
 }
 
-/// What came of removing a chain.
+/// The result of removing a chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ExpiryReport {
-    /// Objects removed.
+    /// The number of removed objects.
     pub objects: u64,
-    /// Their bytes.
+    /// The size of the removed objects.
     pub bytes: ByteCount,
-    /// Objects that the store did not let go: they are locked, or nobody may remove anything there. The chain stays marked.
+    /// The number of objects that the store refused to remove, because they are locked or removals
+    /// are not permitted. The chain stays marked.
     pub refused: u64,
-    /// Why the first of them stayed.
+    /// The error of the first refused removal.
     pub refusal: Option<Fault>,
 }
 
 impl ExpiryReport {
-    /// Whether nothing of the chain is left.
+    /// Returns whether the whole chain was removed.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.refused == 0
     }
 }
 
-/// A backup that was begun in a chain, and is not there: one that runs, or one that died.
+/// A backup that was started in a chain but not committed. It is either running or has died.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnfinishedLayer {
-    /// Where it writes.
+    /// The layer's directory.
     pub path: LayerPath,
-    /// Who it is; `None` if the claim is damaged, or not there yet.
+    /// The job that claimed the layer. `None` if the claim is damaged or not yet written.
     pub claim: Option<Claim>,
 }
 
 impl CollectionStore {
-    /// The chains that were marked as expired, and of which something is left.
+    /// Returns the chains that are marked as expired and not yet completely removed.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn expired(&self) -> Result<BTreeSet<String>, Fault> {
         let directory = Path::from(layout::EXPIRED);
         let listed = self.list_directory(&directory).await?;
@@ -145,19 +148,19 @@ impl CollectionStore {
             .collect())
     }
 
-    /// Whether a chain was marked as expired.
+    /// Returns whether a chain is marked as expired.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn is_expired(&self, full: &str) -> Result<bool, Fault> {
         let found = self.default_store().head(&layout::mark(full)).await?;
         Ok(found.is_some_and(|meta| meta.size > 0))
     }
 
-    /// What the mark of an expired chain says; `None` if it says nothing that can be read, or is not there.
+    /// Reads the mark of an expired chain. Returns `None` if it is unreadable or missing.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn expiry_mark(&self, full: &str) -> Result<Option<ExpiryMark>, Fault> {
         let at = layout::mark(full);
         let read = self.get_parsed(&at, |bytes| ExpiryMark::decode(&bytes));
@@ -170,15 +173,15 @@ impl CollectionStore {
         }
     }
 
-    /// Requires that a chain is not marked as expired.
+    /// Checks that a chain is not marked as expired.
     ///
     /// # Errors
-    /// `NotFound` if it is, saying when and by whom; otherwise what the store failed with.
+    /// `NotFound` if it is, with the time and the job. Otherwise the store's error.
     pub async fn check_not_expired(&self, full: &str) -> Result<(), Fault> {
         if !self.is_expired(full).await? {
             return Ok(());
         }
-        // That it is there is what counts.
+        // The mark counts even if it is unreadable.
         let who = match self.expiry_mark(full).await {
             Ok(Some(mark)) => format!(
                 " at {} by job {} of cluster {}",
@@ -196,10 +199,10 @@ impl CollectionStore {
         .hint("use a newer chain; list them with `holdfast backups list`"))
     }
 
-    /// Backups that were begun in a chain and have no manifest, incrementals only.
+    /// Returns the incrementals that were started in a chain and have no manifest.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn unfinished(&self, full: &str) -> Result<Vec<UnfinishedLayer>, Fault> {
         let finished: BTreeSet<LayerPath> = self.list_layers(full).await?.into_iter().collect();
         let begun = self.list_incrementals(full).await?;
@@ -227,10 +230,11 @@ impl CollectionStore {
             .is_some())
     }
 
-    /// When the newest layer of a chain was completed, by the store's clock; `None` if there is no such chain.
+    /// Returns when the newest layer of a chain was completed, by the store's clock, or `None` if
+    /// there is no such chain.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn completed_at(&self, full: &str) -> Result<Option<Timestamp>, Fault> {
         let layers = self.list_layers(full).await?;
         let mut newest = None;
@@ -242,13 +246,15 @@ impl CollectionStore {
         Ok(newest.map(Timestamp::from_millis))
     }
 
-    /// Marks a chain as expired and removes all of it, in all stores, as far as they let it go. Objects that are not ours stay.
+    /// Marks a chain as expired and removes it from all stores, as far as they permit. Foreign
+    /// objects are kept.
     ///
-    /// Nobody may be writing to the chain or reading it. No key is needed: names suffice. May be repeated, after any cut-off and at the same
-    /// time by somebody else; each reports what it has removed itself.
+    /// Nothing may be writing or reading the chain. No key is needed, because the names suffice.
+    /// The call may be repeated after any interruption, or run concurrently. Each call reports its
+    /// own removals.
     ///
     /// # Errors
-    /// What a store failed with, if it is not a refusal. Then the chain stays marked, if it was.
+    /// A store's error, other than a refused removal. The chain then stays marked, if it was.
     pub async fn expire_chain(&self, mark: &ExpiryMark) -> Result<ExpiryReport, Fault> {
         let full = mark.full.as_str();
         let (default_store, at) = (self.default_store(), layout::mark(full));
@@ -260,12 +266,12 @@ impl CollectionStore {
             .await
         {
             Ok(_) => {}
-            // Another job's: it says as well that the chain has expired.
+            // Another job's mark also records that the chain has expired.
             Err(fault) if fault.code == ErrorCode::AlreadyExists => self.check_stores(full).await?,
             Err(fault) => return Err(fault),
         }
         let mut report = ExpiryReport::default();
-        // What leads to the chain, before the chain: nothing ever points to what is not there.
+        // Remove the pointers to the chain first, so that none ever dangles.
         let latest = Path::from(layout::LATEST);
         default_store
             .remove_below(&latest, |at| layout::points_to(at, full), &mut report)
@@ -274,7 +280,8 @@ impl CollectionStore {
         default_store
             .remove_below(&index, |at| layout::indexed(at).is_some(), &mut report)
             .await?;
-        // With the full's manifest the whole chain is gone at once, for readers that know of no mark, too. If it stays, all stays.
+        // Removing the full's manifest removes the whole chain atomically, even for readers that
+        // ignore marks. If it stays, keep everything else too.
         let head = LayerPath::full(full);
         default_store
             .remove_one(&layout::manifest(&head), &mut report)
@@ -299,7 +306,7 @@ impl CollectionStore {
                 store.remove_below(&root, is_content, &mut report).await?;
             }
         }
-        // Claims are last: as long as one is there, its directory is known to be somebody's.
+        // Remove the claims last, because a claim shows that its directory has an owner.
         for path in begun.iter().chain([&head]) {
             default_store
                 .remove_one(&layout::claim(path), &mut report)
@@ -314,11 +321,11 @@ impl CollectionStore {
             .await
         {
             Ok(_) => {}
-            // An attempt that was cut off has told it, or somebody else.
+            // An interrupted attempt or another job has already written the record.
             Err(fault) if fault.code == ErrorCode::AlreadyExists => {}
             Err(fault) => return Err(fault),
         }
-        // The mark is no part of the chain.
+        // The mark does not count as part of the chain.
         let mut own = ExpiryReport::default();
         default_store.remove_one(&at, &mut own).await?;
         report.refused += own.refused;
@@ -326,8 +333,9 @@ impl CollectionStore {
         Ok(report)
     }
 
-    /// Whether another job has removed all of a chain, as it may have since this one was asked for. Then nothing is left to be marked; a chain that was copied back since is
-    /// one again.
+    /// Returns whether another job has completely removed a chain, which may have happened since
+    /// this job was requested. There is then nothing to mark. A chain that was copied back
+    /// afterwards counts as present.
     async fn is_removed(&self, full: &str) -> Result<bool, Fault> {
         let default_store = self.default_store();
         Ok(default_store.head(&layout::removed(full)).await?.is_some()
@@ -338,7 +346,8 @@ impl CollectionStore {
                 .is_none())
     }
 
-    /// What another job has begun to remove is only finished where all stores are given that it was given.
+    /// Checks that this job has at least as many stores as the job that began the removal, because
+    /// only then can it finish it.
     async fn check_stores(&self, full: &str) -> Result<(), Fault> {
         let mark = self.expiry_mark(full).await?;
         match mark.filter(|mark| mark.stores > self.stores()) {
@@ -361,7 +370,8 @@ impl CollectionStore {
         self.remove_all(found.into_iter().collect(), report).await
     }
 
-    /// Removes those of the objects below a directory that are wanted, in batches: there may be millions.
+    /// Removes the objects below a directory that match `is_wanted`. Works in batches, because
+    /// there may be millions.
     async fn remove_below(
         &self,
         directory: &Path,
@@ -418,7 +428,8 @@ impl CollectionStore {
     }
 }
 
-/// Whether an object of a chain is one that manifests and claims are about. What is not named as ours is named by somebody else, and stays.
+/// Returns whether an object is chain content that manifests and claims cover. An object that does
+/// not follow our naming is foreign, and is kept.
 fn is_content(at: &Path, full: &str) -> bool {
     let parts: Vec<String> = at.parts().map(|part| part.as_ref().to_owned()).collect();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();

@@ -1,4 +1,5 @@
-//! What is known of a chain's keys: key info objects, each written once, the highest number counts.
+//! The key info objects of a chain. Each is written once, and the one with the highest number is
+//! current.
 
 use bytes::Bytes;
 use holdfast_format::{KeyInfo, KeyInfoName};
@@ -9,12 +10,14 @@ use crate::layout;
 use crate::store::{CollectionStore, damaged};
 
 impl CollectionStore {
-    /// What is known of the keys of a chain: the newest key info object that can be read. `None` if there is none: the chain is not encrypted.
+    /// Returns the newest readable key info object of a chain, or `None` if there is none and the
+    /// chain is not encrypted.
     ///
-    /// An older one still tells the truth about a key that was not dropped since, so that the loss of one object is not that of the chain.
+    /// An older object is still valid for every key that has not been dropped since, so losing one
+    /// object does not lose the chain.
     ///
     /// # Errors
-    /// `Corrupted` if there are such objects and none can be read, otherwise what the store failed with.
+    /// `Corrupted` if such objects exist but none is readable. Otherwise the store's error.
     pub async fn key_info(&self, full: &str) -> Result<Option<KeyInfo>, Fault> {
         let mut names = self.list_key_info(full).await?;
         names.sort_unstable();
@@ -45,19 +48,20 @@ impl CollectionStore {
         damage.map_or(Ok(None), Err)
     }
 
-    /// Writes a key info object, as it was encoded. Durable when it returns.
+    /// Writes an encoded key info object. It is durable when this returns.
     ///
     /// # Errors
-    /// `AlreadyExists` if its number is taken by another.
+    /// `AlreadyExists` if a different object has its number.
     pub async fn put_key_info(&self, full: &str, number: u32, info: Bytes) -> Result<(), Fault> {
         let at = layout::keys(full).join(KeyInfoName(number).to_string());
         self.put_once(&at, vec![info]).await.map(drop)
     }
 
-    /// Removes the key info objects of a chain that have a smaller number, as far as the store lets them go. Gives how many stayed, and why.
+    /// Removes a chain's key info objects with a smaller number, as far as the store permits.
+    /// Returns the error for each one that remains.
     ///
     /// # Errors
-    /// What listing them failed with.
+    /// The error of listing them.
     pub async fn remove_key_info_before(
         &self,
         full: &str,
@@ -73,7 +77,7 @@ impl CollectionStore {
         Ok(refused)
     }
 
-    /// Removes what a full that was given up had written of its keys. Gives how many objects.
+    /// Removes the key info that an abandoned full has written. Returns the number of objects.
     pub(crate) async fn sweep_key_info(&self, full: &str) -> Result<u64, Fault> {
         let directory = layout::keys(full);
         let mut removed = 0;
@@ -83,12 +87,13 @@ impl CollectionStore {
             let drafts = self.remove_drafts(&directory, format!("{name}#"));
             removed += 1 + drafts.await?;
         }
-        // The first may never have got its name.
+        // The first object may exist only as a draft.
         let drafts = self.remove_drafts(&directory, format!("{}#", KeyInfoName(1)));
         Ok(removed + drafts.await?)
     }
 
-    /// Empty objects are placeholders of tools that copy trees.
+    /// Lists the key info objects. Skips empty ones, which are placeholders from tools that copy
+    /// trees.
     async fn list_key_info(&self, full: &str) -> Result<Vec<KeyInfoName>, Fault> {
         let directory: Path = layout::keys(full);
         let listed = self.list_objects::<KeyInfoName>(&directory).await?;

@@ -1,4 +1,4 @@
-//! Layers on a store: claim, objects, commit, reading back.
+//! Claims, writes, commits and reads layers in a store.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -14,15 +14,17 @@ use crate::layout;
 use crate::names::{DataName, PartName};
 use crate::store::{CONCURRENCY, CollectionStore, Purpose, StoredObject};
 
-/// Bytes of the words that files start with.
+/// The length of the magic bytes at the start of a file.
 const MAGIC_LENGTH: u64 = 8;
 
 impl CollectionStore {
-    /// Claims a layer's directory for a job, before anything is written there. A job's own claim is recognised.
+    /// Claims a layer's directory for a job, before anything is written there. A job may repeat its
+    /// own claim.
     ///
     /// # Errors
-    /// `AlreadyExists` if the directory holds a finished layer of another job, `FailedPrecondition` if another job claimed it, `NotFound` if the
-    /// chain has expired, `Unsupported` if the store would let two jobs claim it.
+    /// `AlreadyExists` if the directory contains a finished layer of another job.
+    /// `FailedPrecondition` if another job has claimed it. `NotFound` if the chain has expired.
+    /// `Unsupported` if the store would let two jobs claim it.
     pub async fn claim(&self, path: &LayerPath, claim: Claim) -> Result<(), Fault> {
         if let Some(layer) = self.find_layer(path).await? {
             let manifest = &layer.manifest;
@@ -35,7 +37,7 @@ impl CollectionStore {
         let at = layout::claim(path);
         let body = Bytes::from(claim.encode());
         match self.default_store().put_once(&at, vec![body]).await {
-            // Every chain asks once: a store may have changed, or the way to it.
+            // Check once per chain, because the store or the route to it may have changed.
             Ok(_) if path.incremental.is_none() => self.default_store().check_put_once(&at).await?,
             Ok(_) => {}
             Err(fault) if fault.code == ErrorCode::AlreadyExists => {
@@ -48,15 +50,16 @@ impl CollectionStore {
             }
             Err(fault) => return Err(fault),
         }
-        // Looked at after the claim is there: whoever marks the chain later sees the claim, and what was marked before is seen here.
+        // Check after writing the claim. A later expiry then sees the claim, and an earlier mark is
+        // seen here.
         self.check_not_expired(&path.full).await?;
         self.describe_places(path, claim).await
     }
 
-    /// The claim on a layer's directory, if there is one.
+    /// Returns the claim on a layer's directory, if there is one.
     ///
     /// # Errors
-    /// `Corrupted` if it cannot be read back.
+    /// `Corrupted` if it cannot be decoded.
     pub async fn read_claim(&self, path: &LayerPath) -> Result<Option<Claim>, Fault> {
         let at = layout::claim(path);
         match self.get_parsed(&at, |bytes| Claim::decode(&bytes)).await {
@@ -66,12 +69,13 @@ impl CollectionStore {
         }
     }
 
-    /// Writes a finished span file, and gives the reference that checkpoints and manifests carry. Durable when it returns.
+    /// Writes a finished span file, and returns the reference for checkpoints and manifests. The
+    /// file is durable when this returns.
     ///
-    /// `chunks` are all bytes of the file in order, `summary` is what its writer said of them.
+    /// `chunks` are all bytes of the file in order, and `summary` comes from its writer.
     ///
     /// # Errors
-    /// `AlreadyExists` if the name holds other content, otherwise what the store failed with.
+    /// `AlreadyExists` if the name has different content. Otherwise the store's error.
     pub async fn put_data(
         &self,
         path: &LayerPath,
@@ -84,7 +88,7 @@ impl CollectionStore {
             .await
     }
 
-    /// [`CollectionStore::put_data`] of a tuple file, whose name is [`DataName::tuples`].
+    /// Like [`CollectionStore::put_data`], for a tuple file named by [`DataName::tuples`].
     ///
     /// # Errors
     /// As [`CollectionStore::put_data`].
@@ -100,7 +104,7 @@ impl CollectionStore {
             .await
     }
 
-    /// [`CollectionStore::put_data`] of a catalog file, whose name is [`DataName::catalog`].
+    /// Like [`CollectionStore::put_data`], for a catalog file named by [`DataName::catalog`].
     ///
     /// # Errors
     /// As [`CollectionStore::put_data`].
@@ -141,7 +145,7 @@ impl CollectionStore {
         })
     }
 
-    /// Writes a finished part of a layer's file list. Durable when it returns.
+    /// Writes a finished part of a layer's file list. It is durable when this returns.
     ///
     /// # Errors
     /// As [`CollectionStore::put_data`].
@@ -163,11 +167,13 @@ impl CollectionStore {
         })
     }
 
-    /// Makes a layer exist: checks that the parts are there, writes the manifest, and then, for a full, the pointer to it.
+    /// Commits a layer. Checks that the parts exist, writes the manifest, and then, for a full, the
+    /// pointer to it.
     ///
     /// # Errors
-    /// `Corrupted` if a part is missing or has another length, `AlreadyExists` if the directory holds another layer, `NotFound` if the chain has
-    /// expired meanwhile, otherwise what the store failed with.
+    /// `Corrupted` if a part is missing or has the wrong length. `AlreadyExists` if the directory
+    /// contains another layer. `NotFound` if the chain has expired in the meantime. Otherwise the
+    /// store's error.
     pub async fn commit_layer(&self, manifest: &Manifest) -> Result<Layer, Fault> {
         let path = &manifest.path;
         let checks = manifest.parts.iter().map(|part| async move {
@@ -224,7 +230,8 @@ impl CollectionStore {
         })
     }
 
-    /// A layer that nobody could restore must not come to be: not in a chain that has expired, and not where its full is gone.
+    /// Checks that the chain has not expired and that its full exists. Otherwise the new layer
+    /// could not be restored.
     async fn check_chain_is_there(&self, path: &LayerPath) -> Result<(), Fault> {
         self.check_not_expired(&path.full).await?;
         let full = LayerPath::full(path.full.clone());
@@ -246,7 +253,8 @@ impl CollectionStore {
     /// Reads a layer's manifest.
     ///
     /// # Errors
-    /// `NotFound` if there is no finished layer, `Corrupted` if the manifest is damaged or belongs elsewhere.
+    /// `NotFound` if there is no finished layer, `Corrupted` if the manifest is damaged or belongs
+    /// elsewhere.
     pub async fn load_layer(&self, path: &LayerPath) -> Result<Layer, Fault> {
         self.find_layer(path).await?.ok_or_else(|| {
             Fault::new(
@@ -257,7 +265,8 @@ impl CollectionStore {
         })
     }
 
-    /// [`CollectionStore::load_layer`] for whoever has no key: `None` if the layer is encrypted.
+    /// Like [`CollectionStore::load_layer`], for callers without a key. Returns `None` if the layer
+    /// is encrypted.
     ///
     /// # Errors
     /// As [`CollectionStore::load_layer`].
@@ -265,15 +274,15 @@ impl CollectionStore {
         let at = layout::manifest(path);
         match self.get_range(&at, None, 0..MAGIC_LENGTH).await {
             Ok(start) if Envelope::looks_sealed(&start) => Ok(None),
-            // Or an error, which is then told in the usual words.
+            // This includes errors, which the normal load then reports in its usual form.
             _ => self.load_layer(path).await.map(Some),
         }
     }
 
-    /// Reads a layer's manifest, and checks that it is the expected one.
+    /// Reads a layer's manifest, and checks that it has the expected digest.
     ///
     /// # Errors
-    /// As [`CollectionStore::load_layer`]; `Corrupted` if the digest is another.
+    /// As [`CollectionStore::load_layer`], and `Corrupted` if the digest differs.
     pub async fn load_layer_as(&self, path: &LayerPath, digest: Digest) -> Result<Layer, Fault> {
         let layer = self.load_layer(path).await?;
         if layer.digest == digest {
@@ -287,7 +296,7 @@ impl CollectionStore {
         }
     }
 
-    /// A layer's manifest, if there is one.
+    /// Reads a layer's manifest, if there is one.
     pub(crate) async fn find_layer(&self, path: &LayerPath) -> Result<Option<Layer>, Fault> {
         let at = layout::manifest(path);
         let parse = |stored: Bytes| {
@@ -319,7 +328,7 @@ impl CollectionStore {
     /// Reads a whole data object, and checks its length and digest.
     ///
     /// # Errors
-    /// `NotFound` or `Corrupted`, naming the object; otherwise what the store failed with.
+    /// `NotFound` or `Corrupted`, naming the object. Otherwise the store's error.
     pub async fn get_verified(&self, path: &LayerPath, object: &ObjectRef) -> Result<Bytes, Fault> {
         let at = layout::data(path).join(object.name.as_str());
         let stored = StoredObject {
@@ -353,7 +362,7 @@ impl CollectionStore {
         self.env().blocking(seal).await
     }
 
-    /// What a catalog file holds, with its full digest checked.
+    /// Returns the content of a catalog file, after checking its full digest.
     ///
     /// # Errors
     /// As [`CollectionStore::get_verified`].
@@ -385,7 +394,7 @@ fn already_there(path: &LayerPath, found: &Manifest) -> Fault {
     .hint("start the backup again, at a later time")
 }
 
-/// A part's entry, resolved to the object's key in the collection.
+/// Returns the object key for an entry of a part.
 pub(crate) fn data_key(path: &LayerPath, entry: &ManifestEntry) -> Path {
     layout::data(path).join(entry.object.name.as_str())
 }

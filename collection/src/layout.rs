@@ -1,10 +1,10 @@
-//! Object keys: the tree of a collection.
+//! The object keys of a collection.
 //!
 //! ```text
-//! 2026/11/23-190800.50/                   a full; BACKUP-LOCK, data/…, parts/…, and at last MANIFEST
+//! 2026/11/23-190800.50/                   a full: BACKUP-LOCK, data/…, parts/…, and finally MANIFEST
 //! incrementals/2026/11/23-190800.50/20261124/190800.50-20261123-190800.50/     the same, for an incremental on it
 //! metadata/latest/LATEST-<descending>     pointers to fulls, newest first
-//! metadata/index/<full>/<descending>_…    a line for each finished layer, newest first
+//! metadata/index/<full>/<descending>_…    an entry for each finished layer, newest first
 //! ```
 
 use holdfast_format::Manifest;
@@ -17,74 +17,75 @@ use crate::names::{ascending, descending, is_full_subdir, is_incremental_compone
 pub(crate) const MANIFEST: &str = "MANIFEST";
 /// The claim on a layer's directory.
 pub(crate) const CLAIM: &str = "BACKUP-LOCK";
-/// Where incrementals are.
+/// The directory of incrementals.
 pub(crate) const INCREMENTALS: &str = "incrementals";
-/// How the name of a store's description starts.
+/// The name prefix of a store's description.
 pub(crate) const PART: &str = "BACKUP_PART_";
-/// Where places are tried out.
+/// The directory of probe objects.
 pub(crate) const PROBES: &str = "metadata/probes";
-/// Where the lines of finished layers are.
+/// The directory of the index of finished layers.
 pub(crate) const INDEX: &str = "metadata/index";
-/// Where chains are marked as expired.
+/// The directory of the marks of expired chains.
 pub(crate) const EXPIRED: &str = "metadata/expired";
-/// Where it is recorded which chains were removed.
+/// The directory of the records of removed chains.
 const REMOVED: &str = "metadata/removed";
-/// What stands for the full itself in a line's name.
+/// The name suffix of a full's index entry.
 const FULL: &str = "full";
-/// The same of an encrypted chain.
+/// The name suffix of an encrypted full's index entry.
 const SEALED: &str = "sealed";
 
 /// A layer's entry in the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IndexLine {
-    /// Where it ends.
+    /// The layer's end.
     pub(crate) end: Hlc,
-    /// Of a full: whether its chain is encrypted.
+    /// For a full, whether its chain is encrypted.
     pub(crate) is_sealed: bool,
 }
 
-/// Where pointers to the newest full are.
+/// The directory of the pointers to the newest full.
 pub(crate) const LATEST: &str = "metadata/latest";
-/// How the name of such a pointer starts.
+/// The name prefix of such a pointer.
 pub(crate) const LATEST_PREFIX: &str = "LATEST-";
 
-/// The directory of a layer.
+/// Returns the directory of a layer.
 pub(crate) fn layer(path: &LayerPath) -> Path {
     Path::from(path.to_string())
 }
 
-/// The directory of a layer's data objects.
+/// Returns the directory of a layer's data objects.
 pub(crate) fn data(path: &LayerPath) -> Path {
     layer(path).join("data")
 }
 
-/// The directory of a layer's file list.
+/// Returns the directory of a layer's file list.
 pub(crate) fn parts(path: &LayerPath) -> Path {
     layer(path).join("parts")
 }
 
-/// The directory of what is known of a chain's keys, in that of its full.
+/// Returns the directory of a chain's key info, inside the directory of its full.
 pub(crate) fn keys(full: &str) -> Path {
     Path::from(full).join("keys")
 }
 
-/// A layer's manifest.
+/// Returns the key of a layer's manifest.
 pub(crate) fn manifest(path: &LayerPath) -> Path {
     layer(path).join(MANIFEST)
 }
 
-/// A layer's claim.
+/// Returns the key of a layer's claim.
 pub(crate) fn claim(path: &LayerPath) -> Path {
     layer(path).join(CLAIM)
 }
 
-/// The directory of all incrementals of a full.
+/// Returns the directory of all incrementals of a full.
 pub(crate) fn incrementals(full: &str) -> Path {
     Path::from(format!("{INCREMENTALS}/{full}"))
 }
 
-/// The pointer to a full in this directory that ends at this position. Its name is the time that the directory's gives, and what the end
-/// adds to that. (A full of a source that only knows its end when it is there ends after the time that its directory was named by.)
+/// Returns the key of the pointer to a full that ends at `end`. The name encodes the directory's
+/// time, refined by `end` if the two agree. They can differ for a source that only learns its end
+/// on reaching it: such a full ends after the time in its directory name.
 pub(crate) fn latest(full: &str, end: Hlc) -> Path {
     let text = if full_subdir(end.wall) == full {
         position(end)
@@ -94,7 +95,7 @@ pub(crate) fn latest(full: &str, end: Hlc) -> Path {
     Path::from(format!("{LATEST}/{LATEST_PREFIX}{}", descending(&text)))
 }
 
-/// The description of a store that holds a locality's part of a layer: it lies in that store.
+/// Returns the key of the description in a store that holds a locality's part of a layer.
 pub(crate) fn descriptor(path: &LayerPath, number: usize, tier: &Tier) -> Path {
     let safe = |c: char| match c.is_ascii_alphanumeric() || "=-.".contains(c) {
         true => c,
@@ -104,7 +105,8 @@ pub(crate) fn descriptor(path: &LayerPath, number: usize, tier: &Tier) -> Path {
     layer(path).join(format!("{PART}{number}_{tier}"))
 }
 
-/// A finished layer's line in the index, and what it says. Its name says all that a list shows, the newest first.
+/// Returns the key and body of a finished layer's index entry. The key contains everything that a
+/// listing shows, and sorts newest first.
 pub(crate) fn index(manifest: &Manifest, digest: Digest, is_sealed: bool) -> (Path, String) {
     let path = &manifest.path;
     let own = match &path.incremental {
@@ -117,22 +119,22 @@ pub(crate) fn index(manifest: &Manifest, digest: Digest, is_sealed: bool) -> (Pa
     (at, format!("holdfast-index 1\nmanifest {digest}\n"))
 }
 
-/// The directory of the index's lines for one chain.
+/// Returns the directory of one chain's index entries.
 pub(crate) fn index_of(full: &str) -> Path {
     Path::from(format!("{INDEX}/{}", full.replace('/', "")))
 }
 
-/// The mark of an expired chain.
+/// Returns the key of an expired chain's mark.
 pub(crate) fn mark(full: &str) -> Path {
     Path::from(format!("{EXPIRED}/{}", full.replace('/', "")))
 }
 
-/// What stays on record of a chain that was removed.
+/// Returns the key of a removed chain's record.
 pub(crate) fn removed(full: &str) -> Path {
     Path::from(format!("{REMOVED}/{}", full.replace('/', "")))
 }
 
-/// The chain that a mark is of. `None` if it is none.
+/// Returns the chain that a mark belongs to, or `None` if the key is not a mark.
 pub(crate) fn chain_of_mark(at: &Path) -> Option<String> {
     let digits = at.filename()?;
     let full = format!(
@@ -144,7 +146,7 @@ pub(crate) fn chain_of_mark(at: &Path) -> Option<String> {
     (is_full_subdir(&full) && mark(&full) == *at).then_some(full)
 }
 
-/// The layer that a line of the index is of, and what it says. `None` if it is none.
+/// Parses the key of an index entry into its layer and content, or returns `None` if it is not one.
 pub(crate) fn indexed(at: &Path) -> Option<(LayerPath, IndexLine)> {
     let parts: Vec<String> = at.parts().map(|part| part.as_ref().to_owned()).collect();
     let [.., chain, line] = parts.as_slice() else {
@@ -173,7 +175,7 @@ pub(crate) fn indexed(at: &Path) -> Option<(LayerPath, IndexLine)> {
     (is_full_subdir(&full) && is_own).then_some((path, IndexLine { end, is_sealed }))
 }
 
-/// A position as names have it: of a fixed length, so that names sort as positions do.
+/// Formats a position for use in names. The length is fixed, so that names sort like positions.
 fn position(at: Hlc) -> String {
     let time = at.wall;
     format!(
@@ -197,9 +199,10 @@ fn read_position(text: &str) -> Option<Hlc> {
     (position(at) == text).then_some(at)
 }
 
-/// Whether a pointer, by its name, belongs to this full: both carry the full's end, to the hundredth of a second.
+/// Returns whether a pointer's name matches this full. Both contain the full's end, to a hundredth
+/// of a second.
 pub(crate) fn points_to(pointer: &Path, full: &str) -> bool {
-    // `YYYY/MM/DD-HHMMSS.ss` without slashes is how the pointer's text starts.
+    // The pointer's text starts with `YYYY/MM/DD-HHMMSS.ss` without the slashes.
     let text = descending(&full.replace('/', ""));
     let name = pointer.filename().unwrap_or_default();
     is_full_subdir(full)

@@ -1,10 +1,17 @@
-//! Access to collections over any `object_store` back end: put-once, read-verified, and the only code that names object keys.
+//! Access to collections over any `object_store` back end, with write-once objects and verified
+//! reads. This is the only crate that builds object keys.
 //!
-//! Purpose: the layout of `docs/FORMAT.md` on a store. Invariants: an object is put under a key that does not exist, or not at all;
-//! there is no overwrite. What a manifest names is believed only after its length and digest were compared. Deletion is list →
-//! validate → delete. Concurrency: a [`CollectionStore`] is a cheap handle that any number of tasks may share; racing writers of one
-//! key are told apart by content. Crash consistency: a layer exists when its manifest does; everything before it is swept, and
-//! every operation may be repeated after a crash or a lost answer.
+//! Purpose: implements the layout of `docs/FORMAT.md` on a store.
+//!
+//! Invariants: an object is only written to a key that does not exist, and is never overwritten. An
+//! object that a manifest names is trusted only after its length and digest are checked. Deletion
+//! is list → validate → delete.
+//!
+//! Concurrency: a [`CollectionStore`] is a cheap handle that any number of tasks may share. Racing
+//! writers of one key are distinguished by content.
+//!
+//! Crash consistency: a layer exists once its manifest does, and an uncommitted layer is swept.
+//! Every operation may be repeated after a crash or a lost response.
 
 #![warn(missing_debug_implementations)]
 

@@ -1,4 +1,4 @@
-//! A store that is asked for no more than it may be.
+//! Rate limits for stores.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,11 +18,11 @@ use std::time::Duration;
 use crate::options::{LimitKind, StoreLimit};
 use crate::uri::Scheme;
 
-/// The limits of a process, by kind of store: all stores of one kind share them.
+/// The limits of a process, by kind of store. All stores of one kind share them.
 #[derive(Debug)]
 pub(crate) struct Limits(BTreeMap<Scheme, Arc<Limit>>);
 
-/// Those of one kind.
+/// The limits for one kind of store.
 #[derive(Debug)]
 pub(crate) struct Limit {
     read: Option<TokenBucket>,
@@ -51,19 +51,19 @@ impl Limits {
         Self(schemes.map(of).collect())
     }
 
-    /// What holds for stores of a kind, if anything does.
+    /// Returns the limits for a kind of store, if it has any.
     pub(crate) fn of(&self, scheme: Scheme) -> Option<Arc<Limit>> {
         self.0.get(&scheme).map(Arc::clone)
     }
 }
 
-/// So much a second, and at most one second's worth at once. What is larger than that is let through, and waited for afterwards: whoever
-/// comes next pays.
+/// A rate limiter with a burst of one second. A larger amount passes immediately, and the next
+/// caller waits for the excess.
 #[derive(Debug)]
 struct TokenBucket {
     clock: Arc<dyn Clock>,
     per_second: u64,
-    /// When everything that was let through so far will have been earned, on the monotonic clock.
+    /// The monotonic time at which everything admitted so far is paid for.
     paid_until: Mutex<Duration>,
 }
 
@@ -76,7 +76,7 @@ impl TokenBucket {
         }
     }
 
-    /// How long to wait before so much more may pass.
+    /// Reserves `amount`, and returns how long to wait before using it.
     fn claim(&self, amount: u64, now: Duration) -> Duration {
         const BURST: Duration = Duration::from_secs(1);
         let cost = Duration::from_nanos(nanos(amount, self.per_second));
@@ -108,7 +108,7 @@ async fn take(bucket: Option<&TokenBucket>, amount: u64) {
     }
 }
 
-/// A store with limits on its bytes and requests a second.
+/// A store with limits on its bytes and requests per second.
 #[derive(Clone)]
 pub(crate) struct LimitedStore {
     inner: Arc<dyn ObjectStore>,
@@ -142,7 +142,7 @@ impl LimitedStore {
 }
 
 impl Debug for LimitedStore {
-    /// Not what is in it: a store in memory would print all rows that it holds.
+    /// Omits the inner store, because an in-memory store would print all its rows.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LimitedStore")
             .field("limit", &self.limit)
@@ -217,7 +217,8 @@ impl ObjectStore for LimitedStore {
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let (store, listed) = (self.clone(), self.inner.list(prefix));
-        // Pages after the first are the client's own business: there is one for a thousand names.
+        // Only the first page counts. The client fetches the others internally, one per thousand
+        // names.
         stream::once(async move {
             store.request().await;
             Ok::<_, object_store::Error>(listed)
@@ -237,7 +238,7 @@ impl ObjectStore for LimitedStore {
     }
 }
 
-/// An upload in parts, paced.
+/// A rate-limited multipart upload.
 #[derive(Debug)]
 struct LimitedUpload {
     inner: Box<dyn MultipartUpload>,
@@ -285,7 +286,7 @@ mod tests {
         );
         assert_eq!(bucket.claim(50, at(0)), second);
         assert_eq!(bucket.claim(1, at(1)), second / 2);
-        // Much more than a second's worth passes, and those after it wait.
+        // Much more than a second's worth passes, and later callers wait.
         assert_eq!(bucket.claim(1000, at(10)), Duration::ZERO);
         assert_eq!(bucket.claim(1, at(10)), second * 9);
     }
@@ -317,7 +318,7 @@ mod tests {
             let body = PutPayload::from(vec![0; 500]);
             store.put(&path, body).await.expect("written");
         }
-        // The real clock stands still here: each waits for all before it.
+        // The real clock does not advance here, so each request waits for all earlier ones.
         assert!(
             started.elapsed() >= Duration::from_secs(4),
             "{:?}",

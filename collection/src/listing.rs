@@ -14,14 +14,14 @@ use crate::layout::{self, IndexLine};
 use crate::names::{is_full_component, is_full_subdir, is_incremental_component, named_end};
 use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE, damaged};
 
-/// What a list shows of a chain.
+/// The summary of a chain in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChainSummary {
     /// The directory of its full.
     pub full: String,
-    /// Where its full ends: nothing older can be restored.
+    /// The end of its full. Nothing older can be restored.
     pub start: Hlc,
-    /// Where its last layer ends.
+    /// The end of its last layer.
     pub end: Hlc,
     /// Its layers with their ends, oldest first.
     pub layers: Vec<(LayerPath, Hlc)>,
@@ -29,25 +29,25 @@ pub struct ChainSummary {
     pub is_sealed: bool,
 }
 
-/// A selected chain: as it is, or as it was after one of its backups.
+/// A selected chain, in its current state or as of one of its backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChainSelection {
     /// The directory of the chain's full.
     pub full: String,
-    /// The last backup that counts; `None`: the newest.
+    /// The last backup to include. `None` means the newest.
     pub last: Option<BackupId>,
 }
 
-/// The word for the newest full.
+/// The keyword for the newest full.
 const LATEST: &str = "LATEST";
 
-/// The error for a collection, or a place in it, without a full.
+/// Builds the error for a collection or subdirectory without a full.
 fn no_full(message: String) -> Fault {
     Fault::new(ErrorCode::NotFound, message)
         .hint("check the place, or take a full backup into it first")
 }
 
-/// The error for a backup that is not there.
+/// Builds the error for a backup that does not exist.
 fn no_backup(id: BackupId, place: &str) -> Fault {
     let chain = id.full();
     Fault::new(
@@ -58,10 +58,11 @@ fn no_backup(id: BackupId, place: &str) -> Fault {
 }
 
 impl CollectionStore {
-    /// The fulls of the collection, oldest first. Directories without a manifest are none, and expired chains are left out.
+    /// Lists the fulls of the collection, oldest first. Skips directories without a manifest, and
+    /// expired chains.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn list_chains(&self) -> Result<Vec<LayerPath>, Fault> {
         let mut directories = vec![Path::default()];
         for level in 0..3 {
@@ -78,11 +79,12 @@ impl CollectionStore {
         self.finished(fulls.collect(), &known).await
     }
 
-    /// The chains of the collection, oldest first, with what a list shows of them; expired ones are left out. Requests: one for every
-    /// thousand layers and one for every month that has fulls; more only for chains that are not in the index.
+    /// Summarises the unexpired chains of the collection, oldest first. This takes one request per
+    /// thousand layers and one per month that has fulls. Only chains that are missing from the
+    /// index need more.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn summaries(&self) -> Result<Vec<ChainSummary>, Fault> {
         let mut directories = vec![Path::default()];
         for level in 0..3 {
@@ -114,14 +116,14 @@ impl CollectionStore {
             }
             match chains.remove(full.full.as_str()) {
                 Some(chain) if known.contains_key(&full) => found.push(chain),
-                // A copy that was made without the index, or a line that is not written yet.
+                // The chain was copied without the index, or its entry is not written yet.
                 _ => found.extend(self.summary(&full).await?),
             }
         }
         Ok(found)
     }
 
-    /// What there is to say of a chain without the index; nothing, if there is no such chain.
+    /// Summarises a chain without using the index. Returns `None` if there is no such chain.
     async fn summary(&self, full: &LayerPath) -> Result<Option<ChainSummary>, Fault> {
         let layers = match self.list_layers(&full.full).await {
             Ok(layers) => layers,
@@ -160,7 +162,8 @@ impl CollectionStore {
         }))
     }
 
-    /// The finished layers that the index knows, with their ends. It is a help for lists: what it lacks is looked for.
+    /// Returns the finished layers in the index, with their ends. The index only speeds up
+    /// listings, and callers look up the layers that it lacks.
     async fn index(&self, directory: &Path) -> Result<BTreeMap<LayerPath, IndexLine>, Fault> {
         let default_store = self.default_store();
         default_store
@@ -180,10 +183,11 @@ impl CollectionStore {
             .await
     }
 
-    /// The layers of a chain: its full, then its incrementals sorted by their end. Those without a manifest are left out.
+    /// Lists the layers of a chain: its full, then its incrementals sorted by their end. Skips
+    /// those without a manifest.
     ///
     /// # Errors
-    /// `NotFound` if there is no such full, or it has expired, otherwise what the store failed with.
+    /// `NotFound` if the full does not exist or has expired. Otherwise the store's error.
     pub async fn list_layers(&self, full: &str) -> Result<Vec<LayerPath>, Fault> {
         if !is_full_subdir(full) {
             return Err(Fault::new(
@@ -210,7 +214,7 @@ impl CollectionStore {
         }
     }
 
-    /// The directories of all incrementals of a chain, finished or not, sorted by their end.
+    /// Lists the directories of all incrementals of a chain, finished or not, sorted by their end.
     pub(crate) async fn list_incrementals(&self, full: &str) -> Result<Vec<LayerPath>, Fault> {
         let root = layout::incrementals(full);
         let mut directories = vec![root.clone()];
@@ -229,8 +233,8 @@ impl CollectionStore {
         Ok(directories.into_iter().filter_map(own).collect())
     }
 
-    /// Reads the manifests of a chain, and puts them in order. An incremental whose manifest is damaged breaks the chain there, and
-    /// leaves what is before it usable.
+    /// Reads and orders the manifests of a chain. An incremental with a damaged manifest breaks the
+    /// chain at that point, but earlier layers remain usable.
     ///
     /// # Errors
     /// As [`CollectionStore::list_layers`], and `Corrupted` if the full's manifest is damaged.
@@ -238,7 +242,7 @@ impl CollectionStore {
         self.load_layers(self.list_layers(full).await?).await
     }
 
-    /// [`CollectionStore::load_chain`], up to the backup that was chosen.
+    /// Like [`CollectionStore::load_chain`], up to the chosen backup.
     ///
     /// # Errors
     /// As [`CollectionStore::load_chain`], and `NotFound` if the chain has no such backup.
@@ -279,10 +283,11 @@ impl CollectionStore {
         Chain::assemble_with(layers, damaged)
     }
 
-    /// The directory of the newest full that has not expired.
+    /// Returns the directory of the newest full that has not expired.
     ///
     /// # Errors
-    /// `NotFound` if no full was completed in the collection, `Corrupted` if the pointer to it is damaged.
+    /// `NotFound` if the collection has no completed full. `Corrupted` if the pointer to it is
+    /// damaged.
     pub async fn latest(&self) -> Result<String, Fault> {
         let listed = self.list_directory(&Path::from(layout::LATEST)).await?;
         let mut names: Vec<Path> = listed
@@ -305,7 +310,7 @@ impl CollectionStore {
                 self.uri()
             )));
         };
-        // The pointer's name says when the full ends, and its body where it is: one must fit the other.
+        // The pointer's name gives the full's end, and its body the directory. The two must match.
         let parse = |body: Bytes| match std::str::from_utf8(&body) {
             Ok(subdir) if layout::points_to(newest, subdir) => Ok(subdir.to_owned()),
             _ => Err(damaged(
@@ -316,7 +321,7 @@ impl CollectionStore {
         self.get_parsed(newest, parse).await
     }
 
-    /// What a user has chosen: `LATEST`, a subdirectory, or the id of a backup.
+    /// Resolves a user's choice: `LATEST`, a subdirectory, or a backup id.
     ///
     /// # Errors
     /// As [`CollectionStore::resolve_subdir`].
@@ -341,10 +346,12 @@ impl CollectionStore {
         }
     }
 
-    /// The directory of the full that a user means: `LATEST`, or a subdirectory, with or without slashes around it.
+    /// Resolves `LATEST`, or a subdirectory with or without surrounding slashes, to the directory
+    /// of a full.
     ///
     /// # Errors
-    /// `NotFound` if there is no such full, or it has expired, `InvalidArgument` if the text names none.
+    /// `NotFound` if the full does not exist or has expired. `InvalidArgument` if the text is not
+    /// the directory of a full.
     pub async fn resolve_subdir(&self, text: &str) -> Result<String, Fault> {
         if text.eq_ignore_ascii_case(LATEST) {
             return self.latest().await;
@@ -371,7 +378,8 @@ impl CollectionStore {
         }
     }
 
-    /// Those of some layers that have a manifest, in the same order. It is asked for those that the index does not know.
+    /// Keeps the layers that have a manifest, in order. Queries the store only for those that are
+    /// not in the index.
     async fn finished(
         &self,
         layers: Vec<LayerPath>,
@@ -392,7 +400,7 @@ impl CollectionStore {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// The directories one level down whose names are as they should be, sorted.
+    /// Returns the immediate subdirectories whose names match `is_wanted`, sorted.
     async fn descend(
         &self,
         directories: Vec<Path>,
@@ -412,7 +420,8 @@ impl CollectionStore {
         Ok(found)
     }
 
-    /// What is directly in a directory; nothing, if it does not exist.
+    /// Lists the direct contents of a directory. The result is empty if the directory does not
+    /// exist.
     pub(crate) async fn list_directory(&self, at: &Path) -> Result<ListResult, Fault> {
         let prefix = (!at.as_ref().is_empty()).then_some(at);
         let default_store = self.default_store();

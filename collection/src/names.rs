@@ -1,12 +1,14 @@
-//! Names of objects and directories: built here, and read back here.
+//! Builds and parses the names of objects and directories.
 
 use holdfast_types::{Epoch, ErrorCode, Fault, JobId, LayerPath, ObjectKind, TaskId, Timestamp};
 use std::fmt;
 use std::str::FromStr;
 
-/// The name of a data object under a layer's `data/`: `<job>-<task>-<epoch>-<sequence>`, and the suffix of its kind: `.hfs`, `.hft` or `.hfc`.
+/// The name of a data object under a layer's `data/`: `<job>-<task>-<epoch>-<sequence>`, and the
+/// suffix of its kind: `.hfs`, `.hft` or `.hfc`.
 ///
-/// No two leases ever share a name, so that a zombie's late write cannot meet its successor's.
+/// Two leases never share a name, so a stale worker's late write cannot collide with its
+/// successor's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DataName {
     /// The job that wrote it.
@@ -15,14 +17,14 @@ pub struct DataName {
     pub task: u32,
     /// The lease under which it was written.
     pub epoch: Epoch,
-    /// Objects of one lease count from 0, whatever their kinds.
+    /// The object's number within the lease, counted from 0 across all kinds.
     pub sequence: u32,
-    /// What the object holds.
+    /// The kind of the object.
     pub kind: ObjectKind,
 }
 
 impl DataName {
-    /// The name of a lease's nth object, a span file.
+    /// Returns the name of a lease's nth object, a span file.
     #[must_use]
     pub fn new(task: TaskId, epoch: Epoch, sequence: u32) -> Self {
         Self {
@@ -34,7 +36,7 @@ impl DataName {
         }
     }
 
-    /// The name of a lease's nth object, a tuple file.
+    /// Returns the name of a lease's nth object, a tuple file.
     #[must_use]
     pub fn tuples(task: TaskId, epoch: Epoch, sequence: u32) -> Self {
         Self {
@@ -43,7 +45,7 @@ impl DataName {
         }
     }
 
-    /// The name of a lease's nth object, a catalog file.
+    /// Returns the name of a lease's nth object, a catalog file.
     #[must_use]
     pub fn catalog(task: TaskId, epoch: Epoch, sequence: u32) -> Self {
         Self {
@@ -66,13 +68,13 @@ impl fmt::Display for DataName {
     }
 }
 
-/// The name of a part of a file list under a layer's `parts/`: `<job>-<part>.hfp`. Its content is a pure function of the ledger, so it
-/// needs no epoch.
+/// The name of a part of a file list under a layer's `parts/`: `<job>-<part>.hfp`. Its content is a
+/// pure function of the ledger, so it needs no epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartName {
     /// The job that wrote it.
     pub job: JobId,
-    /// Parts of a job count from 0.
+    /// The part's number within the job, counted from 0.
     pub part: u32,
 }
 
@@ -92,7 +94,7 @@ fn illegal(what: &str, text: &str) -> Fault {
 impl FromStr for DataName {
     type Err = Fault;
 
-    /// Reads the one spelling of a name; anything else, leading zeros included, is an error.
+    /// Parses a name. Only the canonical spelling is accepted, so leading zeros are an error.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let parse = || {
             let kinds = ObjectKind::ALL.into_iter();
@@ -116,7 +118,7 @@ impl FromStr for DataName {
 impl FromStr for PartName {
     type Err = Fault;
 
-    /// Reads the one spelling of a name; anything else is an error.
+    /// Parses a name. Only the canonical spelling is accepted.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let parse = || {
             let (job, part) = text.strip_suffix(".hfp")?.split_once('-')?;
@@ -130,7 +132,7 @@ impl FromStr for PartName {
     }
 }
 
-/// Whether a text has the shape of a pattern in which `0` stands for a digit.
+/// Returns whether `text` matches a pattern in which `0` stands for any digit.
 fn has_shape(text: &str, pattern: &str) -> bool {
     let fits = |(c, p): (u8, u8)| {
         if p == b'0' {
@@ -142,13 +144,14 @@ fn has_shape(text: &str, pattern: &str) -> bool {
     text.len() == pattern.len() && text.bytes().zip(pattern.bytes()).all(fits)
 }
 
-/// Whether a text is a full's directory: `YYYY/MM/DD-HHMMSS.ss`.
+/// Returns whether `text` is the directory of a full: `YYYY/MM/DD-HHMMSS.ss`.
 #[must_use]
 pub fn is_full_subdir(text: &str) -> bool {
     has_shape(text, "0000/00/00-000000.00")
 }
 
-/// Whether a directory component of a full has the shape of its level: year, month, day and time.
+/// Returns whether a component of a full's directory is valid at its level: year, month, or day and
+/// time.
 pub(crate) fn is_full_component(level: usize, text: &str) -> bool {
     const SHAPES: [&str; 3] = ["0000", "00", "00-000000.00"];
     SHAPES
@@ -156,7 +159,8 @@ pub(crate) fn is_full_component(level: usize, text: &str) -> bool {
         .is_some_and(|shape| has_shape(text, shape))
 }
 
-/// The same for an incremental below its full's directory: end date, end time and start.
+/// Returns whether a component of an incremental's directory, below its full's, is valid at its
+/// level: end date, or end time and start.
 pub(crate) fn is_incremental_component(level: usize, text: &str) -> bool {
     const SHAPES: [&str; 2] = ["00000000", "000000.00-00000000-000000.00"];
     SHAPES
@@ -164,11 +168,11 @@ pub(crate) fn is_incremental_component(level: usize, text: &str) -> bool {
         .is_some_and(|shape| has_shape(text, shape))
 }
 
-/// The end of a layer, as far as its directory tells it: to a hundredth of a second.
+/// Returns the end of a layer according to its directory name, to a hundredth of a second.
 pub(crate) fn named_end(path: &LayerPath) -> Timestamp {
     let digits = match &path.incremental {
         None => path.full.replace(['/', '-'], ""),
-        // Its end, and then its start.
+        // The name contains the end, followed by the start.
         Some(own) => own.replacen(['/', '-'], "", 1),
     };
     let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
@@ -184,12 +188,13 @@ pub(crate) fn named_end(path: &LayerPath) -> Timestamp {
     text.parse().unwrap_or_default()
 }
 
-/// Hexadecimal digits of the byte-wise complement of a text: of texts of one length, the greatest sorts first.
+/// Encodes the byte-wise complement of `text` as hexadecimal. Among texts of equal length, the
+/// greatest then sorts first.
 pub(crate) fn descending(text: &str) -> String {
     text.bytes().map(|byte| format!("{:02x}", !byte)).collect()
 }
 
-/// The text that [`descending`] was made of.
+/// The inverse of [`descending`].
 pub(crate) fn ascending(digits: &str) -> Option<String> {
     if !digits.len().is_multiple_of(2) || !digits.is_ascii() {
         return None;

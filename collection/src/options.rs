@@ -1,4 +1,4 @@
-//! What a process allows stores, and where it keeps its own.
+//! A process's restrictions on store access, and its local storage directory.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::fmt;
@@ -7,18 +7,20 @@ use std::sync::Arc;
 
 use crate::uri::Scheme;
 
-/// What a process allows stores. The default: everything but `nodelocal`, without limits.
+/// A process's restrictions on store access. The default allows everything except `nodelocal`,
+/// without limits.
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// The directory below which `nodelocal://self/` lies.
+    /// The root directory of `nodelocal://self/`.
     pub external_io_dir: Option<String>,
-    /// Whether credentials may come from the process's environment, files and machine (`AUTH=implicit`).
+    /// Whether credentials may come from the process's environment, files and machine
+    /// (`AUTH=implicit`).
     pub implicit_credentials: bool,
     /// Whether a URI may name a service other than the provider's own.
     pub custom_endpoints: bool,
-    /// Certificates that are trusted besides the system's, as PEM.
+    /// PEM certificates to trust in addition to the system's.
     pub certificates: Option<Arc<[u8]>>,
-    /// How much may be asked of stores.
+    /// The rate limits for stores.
     pub limits: Vec<StoreLimit>,
 }
 
@@ -48,29 +50,30 @@ impl fmt::Debug for StoreOptions {
 /// The quantity that a limit applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LimitKind {
-    /// Bytes that are read a second.
+    /// Bytes read per second.
     Read,
-    /// Bytes that are written a second.
+    /// Bytes written per second.
     Write,
-    /// Requests a second.
+    /// Requests per second.
     Requests,
 }
 
-/// How much of something may be asked of all stores of one kind together, by this process.
+/// A rate limit of this process, shared by all stores of one kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreLimit {
-    /// The kind.
+    /// The kind of store.
     pub scheme: Scheme,
-    /// Of what.
+    /// The limited quantity.
     pub what: LimitKind,
-    /// So much a second; never 0.
+    /// The maximum per second. Never 0.
     pub per_second: u64,
 }
 
 impl FromStr for StoreLimit {
     type Err = Fault;
 
-    /// `SCHEME:WHAT=N`, with `read` and `write` in bytes (a suffix `KiB`, `MiB` or `GiB` is understood), and `requests`.
+    /// Parses `SCHEME:WHAT=N`, where `WHAT` is `read`, `write` or `requests`. The first two are in
+    /// bytes, with an optional suffix `KiB`, `MiB` or `GiB`.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let parse = || {
             let (scheme, rest) = text.split_once(':')?;

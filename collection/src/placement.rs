@@ -1,7 +1,9 @@
-//! Collections with several stores: which of them holds what of a layer.
+//! The placement of a layer's data in a collection with several stores.
 //!
-//! Data of a member goes to the store of its most specific tier that has one, and nowhere else. In each such store a layer has a description, put
-//! before any data, which says whose part this is. By it a part is found again wherever it was moved to, all parts in one place included.
+//! A member's data goes only to the store of its most specific tier that has one. Each such store
+//! gets a description of the layer, written before any data, that identifies the part it holds.
+//! Readers use it to find a part wherever it has been moved, even if all parts are now in one
+//! store.
 
 use bytes::Bytes;
 use holdfast_format::Manifest;
@@ -19,7 +21,7 @@ use crate::store::{CollectionStore, damaged};
 /// The first line of a description.
 const HEAD: &str = "holdfast-part 1";
 
-/// What a store holds of a layer.
+/// Identifies the part of a layer that a store holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Description {
     cluster: ClusterId,
@@ -38,7 +40,7 @@ impl Description {
         format!("{text}digest {digest}\n")
     }
 
-    /// The error for a description of somebody else's.
+    /// Builds the error for a store that already has another layer's description.
     fn taken(&self, store: &CollectionStore) -> Fault {
         Fault::new(
             ErrorCode::FailedPrecondition,
@@ -55,7 +57,7 @@ impl Description {
     }
 }
 
-/// Whether a description, whoever's it is, is as it was written: its last line is the digest of the others.
+/// Returns whether any job's description is intact: its last line must be the digest of the others.
 fn is_whole(bytes: &[u8]) -> bool {
     let lines = std::str::from_utf8(bytes).ok();
     lines
@@ -63,23 +65,24 @@ fn is_whole(bytes: &[u8]) -> bool {
         .is_some_and(|(others, digest)| digest == format!("{}\n", Digest::of(others.as_bytes())))
 }
 
-/// The layers that were read, as far as they have parts in several stores. Shared by all handles of a collection.
+/// The placements of the multi-store layers that have been read. All handles of a collection share
+/// them.
 #[derive(Debug, Default)]
 pub(crate) struct Placements(Mutex<BTreeMap<LayerPath, Arc<Placement>>>);
 
 /// One layer's parts.
 #[derive(Debug)]
 struct Placement {
-    /// What the descriptions must say, by the number of the store from 1.
+    /// The expected descriptions, by store number from 1.
     expected: Vec<Description>,
     /// The number of each member's store.
     members: Vec<u16>,
-    /// Where the parts were found: the place of each number from 1 among the stores that were given.
+    /// For each store number from 1, the index of the given store in which that part was found.
     found: OnceCell<Vec<usize>>,
 }
 
 impl Placements {
-    /// Takes note of a layer's manifest.
+    /// Records the placement in a layer's manifest.
     pub(crate) fn note(&self, manifest: &Manifest) {
         if manifest.tiers.is_empty() {
             return;
@@ -111,11 +114,11 @@ impl Placements {
 }
 
 impl CollectionStore {
-    /// A handle that puts the data of a place where it belongs: into the store of its most specific tier that has one, otherwise into the
-    /// default store.
+    /// Returns a handle that writes a locality's data to the store of its most specific tier that
+    /// has one, or else to the default store.
     ///
     /// # Errors
-    /// `Internal` if the collection was opened without saying whose data its stores take.
+    /// `Internal` if the collection was opened without the tiers of its stores.
     pub fn for_locality(&self, place: &Locality) -> Result<Self, Fault> {
         let tiers = self.location().tiers();
         if tiers.len() + 1 != self.stores() {
@@ -130,10 +133,12 @@ impl CollectionStore {
         self.numbered(found.map_or(0, |at| at + 1))
     }
 
-    /// A handle that gets the data of a member of a layer from where it is. The layer's manifest must have been read through this collection.
+    /// Returns a handle for the store that contains a member's data in a layer. The layer's
+    /// manifest must have been read through this collection.
     ///
     /// # Errors
-    /// `NotFound` if its part is in none of the stores that the collection was opened with.
+    /// `NotFound` if the member's part is in none of the stores that the collection was opened
+    /// with.
     pub async fn of_member(&self, path: &LayerPath, member: u16) -> Result<Self, Fault> {
         let Some(placement) = self.placements().of(path) else {
             return Ok(self.default_store());
@@ -142,7 +147,7 @@ impl CollectionStore {
         self.of_store(path, number.unwrap_or(0)).await
     }
 
-    /// A handle of the store, by its number in the layer's manifest.
+    /// Returns a handle for a store, by its number in the layer's manifest.
     pub(crate) async fn of_store(&self, path: &LayerPath, number: u16) -> Result<Self, Fault> {
         let Some(at) = usize::from(number).checked_sub(1) else {
             return Ok(self.default_store());
@@ -161,7 +166,8 @@ impl CollectionStore {
         self.numbered(place)
     }
 
-    /// Where each part of a layer is: it is looked for where it was when it was written, and then everywhere.
+    /// Finds the store of each part of a layer. Tries the store number that it was written to
+    /// first, and then all others.
     async fn find_parts(
         &self,
         path: &LayerPath,
@@ -195,7 +201,7 @@ impl CollectionStore {
         Ok(found)
     }
 
-    /// Whether a store holds this part of a layer.
+    /// Returns whether a store holds this part of a layer.
     async fn describes(
         &self,
         path: &LayerPath,
@@ -210,7 +216,7 @@ impl CollectionStore {
         };
         match self.numbered(at)?.get_small(&key, whole).await {
             Ok(bytes) => Ok(bytes == description.encode().as_bytes()),
-            // What stays damaged describes nothing.
+            // A description that is still damaged after retries does not match.
             Err(fault) if matches!(fault.code, ErrorCode::NotFound | ErrorCode::Corrupted) => {
                 Ok(false)
             }
@@ -218,7 +224,8 @@ impl CollectionStore {
         }
     }
 
-    /// Puts the description of a layer's part into each store but the default one, where its claim is.
+    /// Writes the description of a layer's part to each store except the default one, which has the
+    /// claim.
     pub(crate) async fn describe_places(
         &self,
         path: &LayerPath,
@@ -245,7 +252,8 @@ impl CollectionStore {
         Ok(())
     }
 
-    /// Removes the descriptions of a layer that did not come to be, if they are this claim's. Returns how many there were, and their bytes.
+    /// Removes the descriptions of an uncommitted layer, if they belong to this claim. Returns
+    /// their number and their size in bytes.
     pub(crate) async fn remove_descriptions(
         &self,
         path: &LayerPath,

@@ -1,4 +1,4 @@
-//! Whether everything that a layer names, or is about to name, is there.
+//! Checks that all objects of a layer exist, before or after it is committed.
 
 use futures::TryStreamExt;
 use holdfast_format::{Layer, Manifest, ManifestEntry};
@@ -9,16 +9,17 @@ use crate::names::DataName;
 use crate::store::{CollectionStore, damaged};
 use crate::verify::{Damage, VerifyReport};
 
-/// The data objects that were found below a layer's directory, with their lengths. Memory: 32 bytes for each.
+/// The data objects found below a layer's directory, with their lengths. Uses 32 bytes of memory
+/// per object.
 #[derive(Debug)]
 pub struct Presence<'a> {
     manifest: &'a Manifest,
-    /// Of each store, for what lies in another's is not where it belongs.
+    /// One list per store, because an object in the wrong store counts as missing.
     stores: Vec<Vec<(DataName, u64)>>,
 }
 
 impl Presence<'_> {
-    /// Compares entries of the layer's file list with what was found: each object must be there with its length.
+    /// Checks that the object of each file list entry was found and has the right length.
     pub fn check(&self, entries: &[ManifestEntry], report: &mut VerifyReport) {
         let directory = layout::data(&self.manifest.path);
         for entry in entries {
@@ -58,11 +59,11 @@ impl Presence<'_> {
 }
 
 impl CollectionStore {
-    /// Lists the data objects that lie below a layer's directory, in all of its stores. One request for each thousand objects, and no byte of theirs,
-    /// where looking at each would be a request each.
+    /// Lists the data objects below a layer's directory in all its stores. This takes one request
+    /// per thousand objects instead of one per object, and reads no data.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn presence<'a>(&self, manifest: &'a Manifest) -> Result<Presence<'a>, Fault> {
         let directory = layout::data(&manifest.path);
         self.placements().note(manifest);
@@ -77,10 +78,11 @@ impl CollectionStore {
         Ok(Presence { manifest, stores })
     }
 
-    /// Compares all data objects that a layer's parts name with what there is. For a layer whose manifest is not written yet; the parts must be.
+    /// Checks that all data objects in a layer's parts exist. The parts must be written, but the
+    /// manifest need not be.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn check_presence(&self, manifest: &Manifest) -> Result<VerifyReport, Fault> {
         let presence = self.presence(manifest).await?;
         let layer = Layer {

@@ -1,4 +1,4 @@
-//! Trying a place out: something is written, read back and removed, as a backup would do it.
+//! Probes a store by writing, reading back and removing an object, as a backup would.
 
 use bytes::Bytes;
 use holdfast_types::{Digest, ErrorCode, Fault, Hasher};
@@ -11,15 +11,15 @@ use crate::error::is_refused_removal;
 use crate::layout;
 use crate::store::{CollectionStore, damaged};
 
-/// Bytes of one piece of a probe.
+/// The size of one chunk of a probe, in bytes.
 const PIECE: usize = 64 << 10;
-/// The most that one probe writes: all of it is in memory.
+/// The maximum size of a probe in bytes. The whole probe is held in memory.
 const MOST: u64 = 256 << 20;
 
-/// What no store may take under a name that is in use.
+/// The content of a second write to an existing name, which every store must refuse.
 const SECOND: &[u8] = b"a second object under one name\n";
 
-/// What a probe took.
+/// The measurements of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ProbeReport {
     /// Bytes written, and read back.
@@ -31,11 +31,13 @@ pub struct ProbeReport {
 }
 
 impl CollectionStore {
-    /// Writes so many bytes under a name that nobody has used, reads them back, compares, and requires that the store refuses to write there again.
-    /// What fails leaves nothing behind, as far as the store lets it go.
+    /// Writes `bytes` bytes under an unused name, reads them back and compares them, and checks
+    /// that the store refuses a second write. After a failure, removes the object if the store
+    /// permits.
     ///
     /// # Errors
-    /// What the store failed with; `Corrupted` if it gives back something else, `Unsupported` if it takes a second object under the name.
+    /// `Corrupted` if the store returns different bytes. `Unsupported` if it accepts a second
+    /// object under the name. Otherwise the store's error.
     pub async fn write_probe(&self, name: &str, bytes: u64) -> Result<ProbeReport, Fault> {
         let at = key(name)?;
         let tried = self.try_out(&at, name, bytes).await;
@@ -69,13 +71,15 @@ impl CollectionStore {
         })
     }
 
-    /// Requires that the store refuses a second object under the name of one that is there: nothing else tells two writers of one name apart. A store
-    /// that takes it is not served; the object is removed then, as far as it can be.
+    /// Checks that the store refuses to overwrite an existing object, because nothing else
+    /// distinguishes two writers of one name. A store that accepts the write is unsupported, and
+    /// the object is then removed if possible.
     ///
     /// # Errors
-    /// `Unsupported` if the store ignores the condition, otherwise what it failed with.
+    /// `Unsupported` if the store ignores the condition. Otherwise the store's error.
     pub(crate) async fn check_put_once(&self, at: &Path) -> Result<(), Fault> {
-        // Not what is there already: a store may keep equal content once, and see nothing wrong with it.
+        // Use different content, because a store may deduplicate an identical write without an
+        // error.
         let payload = PutPayload::from_static(SECOND);
         let put = self
             .retrying(|| {
@@ -103,22 +107,23 @@ impl CollectionStore {
         }
     }
 
-    /// Whether a probe is there.
+    /// Returns whether a probe exists.
     ///
     /// # Errors
-    /// What the store failed with.
+    /// The store's error.
     pub async fn sees_probe(&self, name: &str) -> Result<bool, Fault> {
         Ok(self.head(&key(name)?).await?.is_some())
     }
 
-    /// Removes a probe. Whether the store let it go; whoever may not remove anything can still back up.
+    /// Removes a probe, and returns whether the store allowed it. Backups work even without
+    /// permission to remove objects.
     ///
     /// # Errors
-    /// What the store failed with, other than by refusing.
+    /// The store's error, other than a refusal.
     pub async fn remove_probe(&self, name: &str) -> Result<bool, Fault> {
         let at = key(name)?;
         match self.remove(&at).await {
-            // One under retention may be said to be gone, and stay.
+            // A store may report success for an object under retention, but keep it.
             Ok(()) => Ok(self.head(&at).await?.is_none()),
             Err(fault) if is_refused_removal(&fault) => Ok(false),
             Err(fault) => Err(fault),
@@ -137,7 +142,7 @@ fn key(name: &str) -> Result<Path, Fault> {
     }
 }
 
-/// Bytes that no store can make less of.
+/// Generates incompressible bytes.
 fn content(seed: &str, length: u64) -> (Vec<Bytes>, Digest) {
     let mut hasher = Hasher::new();
     let mut chunks = Vec::new();

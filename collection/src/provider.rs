@@ -1,4 +1,4 @@
-//! Opening stores: the real ones here, the simulator's elsewhere.
+//! Opens real stores. The simulator has its own provider.
 
 use holdfast_env::{Disk, Env, PathUse};
 use holdfast_types::{ErrorCode, Fault};
@@ -16,40 +16,43 @@ use crate::limited::{LimitedStore, Limits};
 use crate::options::StoreOptions;
 use crate::uri::{CollectionUri, Scheme};
 
-/// Clients that are kept; when there are more, all are made anew.
+/// The maximum number of cached clients. Beyond it, the whole cache is cleared.
 const MAX_CLIENTS: usize = 64;
 
-/// Opens the store behind a URI. All methods may block on the local disk; callers run them inside `Env::blocking`.
+/// Opens the store behind a URI. All methods may block on the local disk, so callers run them
+/// inside `Env::blocking`.
 pub trait StoreProvider: Debug + Send + Sync {
-    /// The store, rooted at the collection. A directory is made if it does not exist.
+    /// Opens the store, rooted at the collection. Creates a directory that does not exist.
     ///
     /// # Errors
-    /// `Unsupported` for a scheme that is not served, otherwise what opening failed with.
+    /// `Unsupported` for an unsupported scheme. Otherwise the error of opening the store.
     fn open(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault>;
 
-    /// Whether the collection's place exists. Stores that cannot tell say yes.
+    /// Returns whether the collection's location exists. Stores that cannot determine this return
+    /// true.
     ///
     /// # Errors
-    /// What asking failed with.
+    /// The error of the check.
     fn exists(&self, uri: &CollectionUri) -> Result<bool, Fault> {
         let _ = uri;
         Ok(true)
     }
 
-    /// Makes an object durable that a writer may have published just before it died. Stores whose answers are always durable
-    /// do nothing.
+    /// Makes an object durable that a writer may have published just before it died. Does nothing
+    /// for stores whose writes are always durable.
     ///
     /// # Errors
-    /// What syncing failed with.
+    /// The error of the sync.
     fn settle(&self, uri: &CollectionUri, key: &str) -> Result<(), Fault> {
         let _ = (uri, key);
         Ok(())
     }
 
-    /// Removes what writers that died left of objects whose name starts with `prefix` in a directory, and says how many there were.
+    /// Removes the drafts that dead writers left in a directory for objects whose name starts with
+    /// `prefix`. Returns their number.
     ///
     /// # Errors
-    /// What removing failed with.
+    /// The error of the removal.
     fn remove_drafts(
         &self,
         uri: &CollectionUri,
@@ -61,7 +64,8 @@ pub trait StoreProvider: Debug + Send + Sync {
     }
 }
 
-/// The stores of the real world. Stores in memory live as long as this value; clients of clouds are kept, with their connections and sessions.
+/// The provider of real stores. In-memory stores live as long as this value. Cloud clients are
+/// cached with their connections and sessions.
 pub struct SystemStores {
     env: Env,
     options: StoreOptions,
@@ -72,14 +76,14 @@ pub struct SystemStores {
 }
 
 impl Debug for SystemStores {
-    /// Not what is in them: stores in memory would print all rows that they hold.
+    /// Omits the stores, because in-memory stores would print all their rows.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SystemStores").finish_non_exhaustive()
     }
 }
 
 impl SystemStores {
-    /// Opens directories through this disk, and everything else as usual.
+    /// Creates a provider that opens directories through `disk`, with default options.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>) -> Self {
         let env = Env {
@@ -89,7 +93,7 @@ impl SystemStores {
         Self::with_options(&env, StoreOptions::default())
     }
 
-    /// Opens what the options allow, as they say.
+    /// Creates a provider with the given options.
     #[must_use]
     pub fn with_options(env: &Env, options: StoreOptions) -> Self {
         Self {
@@ -130,12 +134,13 @@ impl SystemStores {
             .map_err(|error| Self::fault("opening collection", path, error))?;
         let store = LocalFileSystem::new_with_prefix(path)
             .map_err(|error| crate::error::fault("opening collection", path, &error))?;
-        // Staged beside its name, synced, linked: a half-written object is never seen. Emptied directories go too.
+        // An object is staged next to its final name, synced and then linked, so a half-written one
+        // is never visible. Directories are removed when they become empty.
         let store = store.with_fsync(true).with_automatic_cleanup(true);
         Ok(Arc::new(ConfinedStore::new(store, path, &self.env)))
     }
 
-    /// A client, the same for the same URI: it has connections, sessions and certificates that are worth keeping.
+    /// Returns the cached client for a URI, which keeps its connections, sessions and certificates.
     fn open_cloud(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
         let key = uri.clone().without_locality();
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
@@ -193,7 +198,8 @@ impl StoreProvider for SystemStores {
             return Ok(());
         };
         let path = format!("{directory}/{key}");
-        // A rename onto itself changes nothing, and syncs the directory. The content was synced before it got its name.
+        // A rename onto itself changes nothing, and syncs the directory. The content was synced
+        // before it got its name.
         match self.env.disk.rename(&path, &path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Fault::new(
                 ErrorCode::Unavailable,
@@ -230,7 +236,8 @@ impl StoreProvider for SystemStores {
     }
 }
 
-/// Whether a file is what `object_store` stages an object in before it links it to its name: `<name>#<digits>`.
+/// Returns whether a file is a draft, `<name>#<digits>`, in which `object_store` stages an object
+/// before linking it to its name.
 fn is_draft(name: &str, prefix: &str) -> bool {
     name.starts_with(prefix)
         && name.rsplit_once('#').is_some_and(|(_, digits)| {

@@ -1,4 +1,4 @@
-//! Taking in what a store answers to a read.
+//! Receives the body of a store's response to a read.
 
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
@@ -8,16 +8,18 @@ use object_store::{GetResult, GetResultPayload};
 
 use crate::deadline::{CALL_DEADLINE, within};
 
-/// The bytes of an answer, and at most one piece more than `most` of them: a store that sends more than it should is not listened to for long.
+/// Collects the bytes of a response. Stops at most one chunk past `most`, in case a store sends
+/// more than it should.
 ///
-/// A file is read at once: its stream comes in pieces of 8 KiB, each by way of another thread, which costs more than reading it.
+/// A file is read in one call. Its stream would deliver 8 KiB chunks through another thread, which
+/// costs more than the read itself.
 pub(crate) async fn received(result: GetResult, at: &Path, most: u64) -> Result<Bytes, Fault> {
     let claimed = result.range.end.saturating_sub(result.range.start);
     if claimed <= most && matches!(result.payload, GetResultPayload::File(..)) {
         return within(CALL_DEADLINE, "reading", at, result.bytes()).await;
     }
     let mut stream = result.into_stream();
-    // Room for all at once: memory that grows is copied and taken anew.
+    // Allocate the full size up front, to avoid reallocation and copying.
     let room = usize::try_from(claimed.min(most)).unwrap_or_default();
     let mut bytes = BytesMut::with_capacity(room);
     while let Some(chunk) = within(CALL_DEADLINE, "reading", at, stream.try_next()).await? {

@@ -1,4 +1,4 @@
-//! Which bytes of a layer lie in which store.
+//! Reports which bytes of a layer are in which store.
 
 use futures::TryStreamExt;
 use holdfast_format::Layer;
@@ -9,12 +9,12 @@ use crate::layout;
 use crate::names::{DataName, PartName};
 use crate::store::CollectionStore;
 
-/// Objects and their bytes.
+/// A number of objects and their size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Amount {
-    /// How many.
+    /// The number of objects.
     pub objects: u64,
-    /// Their bytes, as stored.
+    /// Their stored size in bytes.
     pub bytes: u64,
 }
 
@@ -25,30 +25,30 @@ impl Amount {
     }
 }
 
-/// What one store holds of a layer or a chain.
+/// The objects of a layer or chain in one store.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StoreHoldings {
     /// Data objects and file lists.
     pub all: Amount,
     /// Data objects of each member, with the member's locality.
     pub members: BTreeMap<MemberName, (Locality, Amount)>,
-    /// The tiers whose parts it holds; none if it only holds the default part.
+    /// The tiers whose parts the store holds. Empty if it holds only the default part.
     pub tiers: Vec<Tier>,
 }
 
-/// Which bytes lie where, and what is wrong with that.
+/// The contents of each store, and any residency violations.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ResidencyReport {
-    /// What each store holds, in the order in which they were given.
+    /// The contents of each store, in the order in which the stores were given.
     pub stores: Vec<StoreHoldings>,
-    /// What lies where it should not, or is missing where it should be, up to [`ResidencyReport::LIMIT`].
+    /// The objects that are misplaced or missing, up to [`ResidencyReport::LIMIT`].
     pub violations: Vec<String>,
-    /// How many there are.
+    /// The total number of violations.
     pub violations_total: u64,
 }
 
 impl ResidencyReport {
-    /// Violations that are named; all are counted.
+    /// The maximum number of violations that are listed. All are counted.
     pub const LIMIT: usize = 10;
 
     fn violation(&mut self, what: impl FnOnce() -> String) {
@@ -60,12 +60,13 @@ impl ResidencyReport {
 }
 
 impl CollectionStore {
-    /// Lists what of a layer lies in each store, and adds it to a report: every object that the layer names must be in the store of its
-    /// member's locality, and in no other; and nothing of a layer's data may be anywhere else. Parts that were all moved into one place are all
-    /// at home there.
+    /// Lists a layer's objects in each store, and adds them to a report. Every object that the
+    /// layer names must be in the store of its member's locality and in no other, and no data of
+    /// the layer may be anywhere else. If all parts were moved into one store, that store is
+    /// correct for all of them.
     ///
     /// # Errors
-    /// What a store failed with, or that a part of the layer is nowhere.
+    /// A store's error, or a part of the layer is in none of the stores.
     pub async fn check_residency(
         &self,
         layer: &Layer,
@@ -76,7 +77,7 @@ impl CollectionStore {
         report
             .stores
             .resize_with(self.stores(), StoreHoldings::default);
-        // Where each store of the layer is now, by its number in the manifest.
+        // The current index of each of the layer's stores, by its number in the manifest.
         let mut places = Vec::new();
         for number in 0..=manifest.tiers.len() {
             let number = u16::try_from(number).unwrap_or(u16::MAX);
@@ -174,7 +175,7 @@ impl CollectionStore {
         }
         match known {
             Some((at, _)) if *at == place => {}
-            // In a collection of one store it can be in the wrong one no more.
+            // With only one store, an object cannot be in the wrong one.
             None if manifest.tiers.is_empty() => {}
             _ => {
                 let uri = self

@@ -1,4 +1,4 @@
-//! Reading span files in pieces, without holding them.
+//! Reads span files in chunks, without holding them in memory.
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -12,13 +12,14 @@ use std::sync::Arc;
 use crate::layout;
 use crate::store::{CollectionStore, damaged};
 
-/// Stored bytes that one request fetches, unless a single block is larger.
+/// The stored bytes that one request fetches, unless a single block is larger.
 const READ_SIZE: u64 = 1 << 20;
-/// Requests that run ahead of the reader.
+/// The number of requests that run ahead of the reader.
 const READ_AHEAD: usize = 2;
 
-/// An open span file in a collection. Every block is checked against the index, the index against its digest, and its totals against
-/// the manifest. (The digest of the whole object is compared by [`CollectionStore::get_verified`] and by verification.)
+/// An open span file in a collection. Every block is checked against the index, the index against
+/// its digest, and its totals against the manifest. (The digest of the whole object is compared by
+/// [`CollectionStore::get_verified`] and by verification.)
 #[derive(Debug, Clone)]
 pub struct SpanObject {
     store: CollectionStore,
@@ -28,17 +29,18 @@ pub struct SpanObject {
 }
 
 impl CollectionStore {
-    /// Opens a span file: two requests, or three if its index is long; one if it is encrypted and small.
+    /// Opens a span file. This takes two requests, three if the index is long, or one if the file
+    /// is encrypted and small.
     ///
     /// # Errors
-    /// `NotFound` or `Corrupted`, naming the object; otherwise what the store failed with.
+    /// `NotFound` or `Corrupted`, naming the object. Otherwise the store's error.
     pub async fn open_span(
         &self,
         path: &LayerPath,
         object: &ObjectRef,
     ) -> Result<SpanObject, Fault> {
         let at = layout::data(path).join(object.name.as_str());
-        // A damaged answer is asked for again, like everywhere.
+        // Retry a corrupted response, as all reads do.
         let (index, frame) = self
             .retrying(|| self.read_index(&at, object.length.0))
             .await
@@ -64,14 +66,14 @@ impl CollectionStore {
 }
 
 impl SpanObject {
-    /// The index.
+    /// Returns the index.
     #[must_use]
     pub fn index(&self) -> &SpanIndex {
         &self.index
     }
 
-    /// The row versions of a key range, in order, in batches of about a block's worth of rows each; none is empty. The stream ends
-    /// after its first error.
+    /// Streams the row versions of a key range in order, in non-empty batches of about one block
+    /// each. The stream ends after its first error.
     #[must_use]
     pub fn read(&self, range: KeyRange) -> BoxStream<'static, Result<Vec<Entry>, Fault>> {
         let runs = self.runs(&range);
@@ -157,7 +159,7 @@ fn length(range: &Range<u64>) -> u64 {
     range.end.saturating_sub(range.start)
 }
 
-/// A block's bytes out of those of its run.
+/// Returns a block's bytes from the bytes of its run.
 fn slice(bytes: &Bytes, start: u64, block: &Block) -> Result<Bytes, Fault> {
     let offset = |at: u64| usize::try_from(at.saturating_sub(start)).unwrap_or(usize::MAX);
     let range = offset(block.bytes.start)..offset(block.bytes.end);

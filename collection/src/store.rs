@@ -1,4 +1,4 @@
-//! The handle: put-once writes, verified reads, retries and deadlines.
+//! The collection handle: write-once objects, verified reads, retries and deadlines.
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -23,34 +23,37 @@ use crate::provider::StoreProvider;
 use crate::received::received;
 use crate::uri::{CollectionUri, Location};
 
-/// How often an operation is tried while its errors may pass. A job retries on top of this, with its task.
+/// The maximum number of attempts after transient errors. A job also retries the whole task.
 pub(crate) const ATTEMPTS: u32 = 6;
-/// How often what looks damaged is read before it counts as damaged: lines damage bits, too.
+/// The number of reads before an object counts as damaged. Bits can also be corrupted in transit.
 pub(crate) const READS: u32 = 3;
-/// The pause before the second attempt; it doubles with each further one. Short: this is for hiccups, outages are the job's business.
+/// The backoff before the second attempt, which doubles with each further one. It is short because
+/// it only covers brief errors. The job handles outages.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The longest that writing one object may take: a part of 64 MiB over a line of 2 Mbit/s.
+/// The deadline for writing one object, enough for a 64 MiB part at 2 Mbit/s.
 const PUT_DEADLINE: Duration = Duration::from_secs(300);
 /// How many small operations run at once.
 pub(crate) const CONCURRENCY: usize = 8;
 
-/// A collection. Cheap to clone; every clone is the same collection.
+/// A handle to a collection. Cheap to clone, and all clones refer to the same collection.
 ///
-/// All methods may be dropped at any await (cancel-safe) and called again with the same arguments (idempotent).
+/// All methods are cancel-safe and idempotent: they may be dropped at any await and called again
+/// with the same arguments.
 ///
-/// A collection may have several stores. A handle puts and gets data in one of them, at first in the default one
-/// ([`CollectionStore::for_locality`], [`CollectionStore::of_member`]); manifests, claims and pointers are always in the default one.
+/// A collection may have several stores. A handle reads and writes data in one of them, initially
+/// the default store ([`CollectionStore::for_locality`], [`CollectionStore::of_member`]).
+/// Manifests, claims and pointers are always in the default store.
 #[derive(Clone)]
 pub struct CollectionStore {
     inner: Arc<Inner>,
-    /// Which of its stores data goes to and comes from.
+    /// The index of the store that this handle uses for data.
     at: usize,
     /// How the bodies of its objects are framed.
     envelope: Envelope,
 }
 
 impl fmt::Debug for CollectionStore {
-    /// The place only: a store in memory would print all rows that it holds.
+    /// Prints only the location, because an in-memory store would print all its rows.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "CollectionStore({})", self.uri())
     }
@@ -64,7 +67,7 @@ struct StoreHandle {
 
 struct Inner {
     default: StoreHandle,
-    /// Those of single localities, numbered from 1.
+    /// The stores of individual localities, numbered from 1.
     others: Vec<StoreHandle>,
     location: Location,
     placements: Placements,
@@ -72,14 +75,14 @@ struct Inner {
     env: Env,
 }
 
-/// What an object is for. Only data may lie in an archive.
+/// The purpose of an object. Only data may use an archive storage class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Metadata,
     Data,
 }
 
-/// An object as it was stored.
+/// The length and digest of a stored object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StoredObject {
     pub(crate) length: ByteCount,
@@ -87,10 +90,10 @@ pub(crate) struct StoredObject {
 }
 
 impl CollectionStore {
-    /// Opens a collection of one store, making its place if it does not exist.
+    /// Opens a collection with one store, and creates its location if it does not exist.
     ///
     /// # Errors
-    /// What the provider failed with.
+    /// The provider's error.
     pub async fn open(
         provider: &Arc<dyn StoreProvider>,
         uri: &CollectionUri,
@@ -99,10 +102,10 @@ impl CollectionStore {
         Self::open_all(provider, &Location::from(uri.clone()), env).await
     }
 
-    /// Opens a collection with all its stores, making their places if they do not exist.
+    /// Opens a collection with all its stores, and creates their locations if they do not exist.
     ///
     /// # Errors
-    /// What the provider failed with.
+    /// The provider's error.
     pub async fn open_all(
         provider: &Arc<dyn StoreProvider>,
         location: &Location,
@@ -135,10 +138,10 @@ impl CollectionStore {
         })
     }
 
-    /// Opens a collection with all its stores, which must exist, for reading.
+    /// Opens an existing collection with all its stores, for reading.
     ///
     /// # Errors
-    /// `NotFound` if one does not, otherwise what the provider failed with.
+    /// `NotFound` if a store does not exist. Otherwise the provider's error.
     pub async fn open_all_existing(
         provider: &Arc<dyn StoreProvider>,
         location: &Location,
@@ -163,7 +166,7 @@ impl CollectionStore {
         }
     }
 
-    /// The same collection, whose objects are framed so.
+    /// Returns a handle to the same collection that frames objects with `envelope`.
     #[must_use]
     pub fn with_envelope(&self, envelope: Envelope) -> Self {
         Self {
@@ -172,29 +175,29 @@ impl CollectionStore {
         }
     }
 
-    /// Where the collection is: its default store.
+    /// Returns the URI of the default store.
     #[must_use]
     pub fn uri(&self) -> &CollectionUri {
         &self.inner.default.uri
     }
 
-    /// All its stores.
+    /// Returns all stores of the collection.
     #[must_use]
     pub fn location(&self) -> &Location {
         &self.inner.location
     }
 
-    /// How many stores it has.
+    /// Returns the number of stores.
     pub(crate) fn stores(&self) -> usize {
         self.inner.others.len().saturating_add(1)
     }
 
-    /// The number of the store that this handle puts data to.
+    /// Returns the number of the store that this handle writes data to.
     pub(crate) fn number(&self) -> usize {
         self.at
     }
 
-    /// A handle of the default store.
+    /// Returns a handle for the default store.
     pub(crate) fn default_store(&self) -> Self {
         Self {
             at: 0,
@@ -202,10 +205,10 @@ impl CollectionStore {
         }
     }
 
-    /// A handle of one of its stores.
+    /// Returns a handle for one of the stores.
     ///
     /// # Errors
-    /// `FailedPrecondition` if there is no such one.
+    /// `FailedPrecondition` if there is no store with this number.
     pub fn numbered(&self, number: usize) -> Result<Self, Fault> {
         match number < self.stores() {
             true => Ok(Self {
@@ -234,7 +237,7 @@ impl CollectionStore {
         &self.inner.placements
     }
 
-    /// Where the store of this handle is.
+    /// Returns the URI of this handle's store.
     #[must_use]
     pub fn store_uri(&self) -> &CollectionUri {
         &self.handle().uri
@@ -252,8 +255,8 @@ impl CollectionStore {
         &self.handle().objects
     }
 
-    /// Reads an object and compares it with what it should be. A damaged answer is asked for again, for lines damage bits too; an
-    /// object that stays damaged is.
+    /// Reads an object and verifies its length and digest. Retries a mismatch, which may have
+    /// arisen in transit. The object counts as damaged only if the mismatch persists.
     pub(crate) async fn get_exactly(
         &self,
         at: &Path,
@@ -272,7 +275,8 @@ impl CollectionStore {
         .await
     }
 
-    /// Reads a small object of the default store whose length and digest nobody knows, and parses it. What cannot be parsed is read again.
+    /// Reads and parses a small object of unknown length and digest from the default store. Retries
+    /// the read if parsing fails.
     pub(crate) async fn get_parsed<T>(
         &self,
         at: &Path,
@@ -281,12 +285,12 @@ impl CollectionStore {
         self.default_store().get_small(at, parse).await
     }
 
-    /// Reads an object of a known length, as it is.
+    /// Reads the raw bytes of an object of known length.
     pub(crate) async fn get_whole(&self, at: &Path, length: u64) -> Result<Bytes, Fault> {
         self.retrying(|| self.get_once(at, Some(length))).await
     }
 
-    /// [`CollectionStore::get_parsed`] of this handle's store.
+    /// Like [`CollectionStore::get_parsed`], but from this handle's store.
     pub(crate) async fn get_small<T>(
         &self,
         at: &Path,
@@ -312,10 +316,11 @@ impl CollectionStore {
         Ok(bytes)
     }
 
-    /// Whether an object is what it should be, without holding it: for settling, and for verification.
+    /// Verifies an object without holding it in memory. Used to resolve "already exists" errors,
+    /// and for verification.
     ///
     /// # Errors
-    /// `Corrupted` if it stays different however often it is read.
+    /// `Corrupted` if it differs on every read.
     pub(crate) async fn compare(&self, at: &Path, expected: StoredObject) -> Result<(), Fault> {
         let compared = self.retrying(|| async {
             let found = self.digest_once(at, expected.length.0).await?;
@@ -346,7 +351,7 @@ impl CollectionStore {
         Ok(hasher.finish())
     }
 
-    /// Reads a range of an object; an answer of another length is an error, and so is an object of another length than it should have.
+    /// Reads a range of an object. Fails if the response or the object has an unexpected length.
     pub(crate) async fn get_range(
         &self,
         at: &Path,
@@ -372,7 +377,7 @@ impl CollectionStore {
         .await
     }
 
-    /// An object's description; `None` if there is no such object.
+    /// Returns an object's metadata, or `None` if the object does not exist.
     pub(crate) async fn head(&self, at: &Path) -> Result<Option<ObjectMeta>, Fault> {
         let found = self
             .retrying(|| within(CALL_DEADLINE, "reading", at, self.objects().head(at)))
@@ -384,7 +389,7 @@ impl CollectionStore {
         }
     }
 
-    /// Removes an object; one that is not there is no error.
+    /// Removes an object. A missing object is not an error.
     pub(crate) async fn remove(&self, at: &Path) -> Result<(), Fault> {
         let removed = self
             .retrying(|| within(CALL_DEADLINE, REMOVING, at, self.objects().delete(at)))
@@ -422,7 +427,7 @@ impl CollectionStore {
         self.env().blocking(digesting).await
     }
 
-    /// Writes a metadata object that must not exist, or must have this very content.
+    /// Writes a metadata object that must not exist yet, or must have identical content.
     pub(crate) async fn put_once(
         &self,
         at: &Path,
@@ -432,7 +437,7 @@ impl CollectionStore {
         self.put_known(at, chunks, stored, Purpose::Metadata).await
     }
 
-    /// [`CollectionStore::put_once`] of an object that has its frame.
+    /// Like [`CollectionStore::put_once`], for an object that is already framed.
     pub(crate) async fn put_framed(
         &self,
         at: &Path,
@@ -446,9 +451,10 @@ impl CollectionStore {
         self.put_known(at, framed.pieces, stored, purpose).await
     }
 
-    /// [`CollectionStore::put_once`] with length and digest known.
+    /// Like [`CollectionStore::put_once`], with a known length and digest.
     ///
-    /// "Already exists" is settled by comparing content: the object may be our own, from an attempt whose answer was lost.
+    /// An "already exists" error is resolved by comparing the content. The object may be our own,
+    /// from an attempt whose response was lost.
     async fn put_known(
         &self,
         at: &Path,
@@ -482,7 +488,8 @@ impl CollectionStore {
                 let is_ours = self.compare(at, stored).await;
                 is_ours.map_err(|fault| match fault.code {
                     ErrorCode::Corrupted => other_content(at),
-                    // Gone again, or never there: some answer so to a write beside another one.
+                    // The object is gone again or never existed. Some stores answer a concurrent
+                    // write with "already exists".
                     ErrorCode::NotFound => self.own(Fault::new(
                         ErrorCode::Unavailable,
                         format!(
@@ -503,12 +510,12 @@ impl CollectionStore {
         }
     }
 
-    /// An error of this handle's store.
+    /// Attributes an error to this handle's store.
     pub(crate) fn own(&self, fault: Fault) -> Fault {
         of_store(self.at, fault)
     }
 
-    /// Repeats an idempotent operation while its error may pass.
+    /// Retries an idempotent operation while its error is transient.
     pub(crate) async fn retrying<T, F>(&self, operation: impl Fn() -> F) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, Fault>>,
@@ -535,7 +542,7 @@ impl CollectionStore {
     }
 }
 
-/// The error for an object that is not what its manifest says.
+/// Builds the error for an object that does not match its manifest.
 pub(crate) fn damaged(at: &Path, why: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
@@ -544,7 +551,7 @@ pub(crate) fn damaged(at: &Path, why: &str) -> Fault {
     .hint("`holdfast verify` finds all damaged objects of a chain")
 }
 
-/// Requires a length.
+/// Checks that an object has the expected length.
 fn check_length(at: &Path, found: u64, expected: u64) -> Result<(), Fault> {
     if found == expected {
         Ok(())

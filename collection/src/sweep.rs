@@ -1,4 +1,4 @@
-//! Removing what a finished job left and no manifest names: list → validate → delete.
+//! Removes a finished job's objects that no manifest names: list → validate → delete.
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_format::Layer;
@@ -15,16 +15,16 @@ use crate::layout;
 use crate::names::{DataName, PartName};
 use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE};
 
-/// What a sweep removed.
+/// The result of a sweep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SweepReport {
-    /// Objects removed.
+    /// The number of removed objects.
     pub objects: u64,
-    /// Their bytes.
+    /// The size of the removed objects.
     pub bytes: ByteCount,
-    /// Objects of the job that a manifest names, and that stay.
+    /// The number of the job's objects that were kept because a manifest names them.
     pub kept: u64,
-    /// Objects that the store did not let go: it may be that nobody may remove anything there.
+    /// The number of objects that the store refused to remove. It may not permit removals at all.
     pub refused: u64,
 }
 
@@ -36,13 +36,16 @@ struct LiveObjects {
 }
 
 impl CollectionStore {
-    /// Removes the objects of a job from a layer's directory, except those that the layer's manifest names; without a manifest also the
-    /// job's claim, so that nothing of the layer is left. Objects of other jobs and foreign objects stay.
+    /// Removes a job's objects from a layer's directory, except those that the layer's manifest
+    /// names. Without a manifest, also removes the job's claim, so that nothing of the layer
+    /// remains. Objects of other jobs and foreign objects are kept.
     ///
-    /// To be called when the job is terminal: nobody writes for it any more. May be repeated.
+    /// Call this only when the job is terminal and nothing writes for it any more. It is
+    /// idempotent.
     ///
     /// # Errors
-    /// What the store failed with; `Corrupted` if a manifest is there and cannot be read in full, for then nobody knows what may go.
+    /// The store's error. `Corrupted` if a manifest exists but cannot be read in full, because it
+    /// is then unknown what may be removed.
     pub async fn sweep_layer(&self, path: &LayerPath, claim: Claim) -> Result<SweepReport, Fault> {
         let layer = self.find_layer(path).await?;
         let keep = match &layer {
@@ -58,7 +61,7 @@ impl CollectionStore {
                 .await?;
         }
         if let Some(layer) = &layer {
-            // Whoever wrote the manifest may have died before it wrote the line.
+            // The manifest's writer may have died before it wrote the index entry.
             let (line, body) =
                 layout::index(&layer.manifest, layer.digest, self.envelope().is_sealed());
             self.default_store()
@@ -71,7 +74,7 @@ impl CollectionStore {
         Ok(report)
     }
 
-    /// The same in one store.
+    /// Sweeps a layer in this handle's store.
     async fn sweep_store(
         &self,
         path: &LayerPath,
@@ -93,11 +96,12 @@ impl CollectionStore {
         Ok(())
     }
 
-    /// The names that a layer's manifest and file list hold. Small even for a million objects: a name is 24 bytes.
+    /// Collects the names in a layer's manifest and file list. A name takes 24 bytes, so even a
+    /// million objects need little memory.
     async fn named(&self, layer: &Layer) -> Result<LiveObjects, Fault> {
         let mut keep = LiveObjects::default();
         for part in &layer.manifest.parts {
-            // A name that is none of ours is never listed, so it need not be kept.
+            // A name that is not in our format is never listed for removal, so it need not be kept.
             keep.parts.extend(part.name.parse::<PartName>());
         }
         let mut entries = self.entries(layer);
@@ -141,7 +145,7 @@ impl CollectionStore {
         Ok(())
     }
 
-    /// Half-written objects of writers that died are no objects yet, but take room.
+    /// Removes the drafts of writers that died. They are not objects yet, but take up space.
     async fn sweep_drafts(&self, path: &LayerPath, job: JobId) -> Result<u64, Fault> {
         let prefix = format!("{job}-");
         let data = self
@@ -162,7 +166,8 @@ impl CollectionStore {
             _ => return Ok(()),
         }
         let default_store = self.default_store();
-        // Looked at again: what was listed before may have been completed meanwhile, and a layer keeps its claim.
+        // Check again, because the layer may have been committed since the listing, and a committed
+        // layer keeps its claim.
         if default_store.head(&layout::manifest(path)).await?.is_some() {
             return Ok(());
         }
@@ -173,7 +178,7 @@ impl CollectionStore {
                 .await?;
         }
         let removing = async {
-            // The claim last: as long as it is there the rest is this job's.
+            // Remove the claim last, because it proves that the rest belongs to this job.
             let (mut objects, bytes) = self.remove_descriptions(path, claim).await?;
             if path.incremental.is_none() {
                 objects += default_store.sweep_key_info(&path.full).await?;
@@ -195,7 +200,8 @@ impl CollectionStore {
         }
     }
 
-    /// The objects directly in a directory whose names are of one kind, with their sizes. Others are passed over.
+    /// Lists the objects directly in a directory whose names parse as `T`, with their sizes. Skips
+    /// all others.
     pub(crate) async fn list_objects<T>(&self, directory: &Path) -> Result<Vec<(T, u64)>, Fault>
     where
         T: FromStr + fmt::Display,
@@ -207,7 +213,7 @@ impl CollectionStore {
                 within(LIST_DEADLINE, "listing", directory, listed.try_next()).await?
             {
                 let name = meta.location.filename().and_then(|name| name.parse().ok());
-                // Listings go down the tree; only what lies here counts.
+                // Listings are recursive, but only direct children count.
                 let is_here = |name: &T| directory.clone().join(name.to_string()) == meta.location;
                 found.extend(name.filter(is_here).map(|name| (name, meta.size)));
             }

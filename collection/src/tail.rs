@@ -1,4 +1,5 @@
-//! Objects that are read in parts, and the ends of files with an index: header, footer and trailer, in as few requests as may be.
+//! Partial reads of objects. Fetches the header, footer and trailer of an indexed file in as few
+//! requests as possible.
 
 use bytes::Bytes;
 use holdfast_format::{Frame, SpanTail};
@@ -8,32 +9,32 @@ use std::ops::Range;
 
 use crate::store::{CollectionStore, damaged};
 
-/// Bytes that are fetched with the trailer, in the hope that the footer is among them.
+/// The number of bytes fetched with the trailer, in the hope that they include the footer.
 const TAIL_GUESS: u64 = 64 << 10;
 
-/// An object of which parts can be read.
+/// An object that is open for partial reads.
 #[derive(Debug)]
 pub(crate) struct ObjectFrame {
-    /// What it takes to open a part.
+    /// The framing needed to decode a range.
     pub(crate) frame: Frame,
-    /// The first bytes of the content, as far as they came along.
+    /// The first bytes of the content, if they were fetched with the frame.
     start: Bytes,
 }
 
 /// The last bytes of a file.
 #[derive(Debug)]
 pub(crate) struct Tail {
-    /// They.
+    /// The bytes.
     pub(crate) bytes: Bytes,
-    /// Length of the file.
+    /// The length of the file.
     pub(crate) length: u64,
-    /// The object that it is stored as.
+    /// The object that stores the file.
     pub(crate) opened: ObjectFrame,
 }
 
 impl CollectionStore {
-    /// Makes ready to read parts of an object with this stored length: no request for one that is stored as it is, one for an encrypted one, and
-    /// the start of the content comes with it.
+    /// Opens an object with this stored length for partial reads. An unencrypted object needs no
+    /// request. An encrypted one needs one, which also fetches the start of the content.
     pub(crate) async fn open_object(&self, at: &Path, stored: u64) -> Result<ObjectFrame, Fault> {
         let envelope = self.envelope();
         let bytes = match envelope.start_length().min(stored) {
@@ -44,7 +45,7 @@ impl CollectionStore {
         Ok(ObjectFrame { frame, start })
     }
 
-    /// A range of an object's content.
+    /// Reads a range of an object's content.
     pub(crate) async fn get_clear(
         &self,
         at: &Path,
@@ -64,7 +65,8 @@ impl CollectionStore {
         self.env().blocking(move || frame.open(&range, bytes)).await
     }
 
-    /// [`CollectionStore::get_clear`], out of what came along if it is there.
+    /// Like [`CollectionStore::get_clear`], but uses the already fetched start if it covers the
+    /// range.
     async fn get_part(
         &self,
         at: &Path,
@@ -82,7 +84,7 @@ impl CollectionStore {
         }
     }
 
-    /// The end of a file, with its trailer.
+    /// Reads the end of a file, including its trailer.
     pub(crate) async fn get_tail(&self, at: &Path, stored: u64) -> Result<Tail, Fault> {
         let opened = self.open_object(at, stored).await?;
         let length = opened.frame.length();
@@ -94,14 +96,14 @@ impl CollectionStore {
         })
     }
 
-    /// Header and footer of a file whose end is known.
+    /// Reads the header and footer of a file whose tail has been read.
     pub(crate) async fn get_ends(
         &self,
         at: &Path,
         tail: &Tail,
         footer: Range<u64>,
     ) -> Result<(Bytes, Bytes), Fault> {
-        // All files with an index have headers of one length.
+        // All indexed files have the same header length.
         let header = 0..SpanTail::HEADER_LENGTH.min(tail.length);
         let header = self.get_part(at, &tail.opened, header).await?;
         let start = tail.length.saturating_sub(tail.bytes.len() as u64);

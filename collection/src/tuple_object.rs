@@ -1,4 +1,4 @@
-//! Reading tuple files block by block, without holding them.
+//! Reads tuple files block by block, without holding them in memory.
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -11,8 +11,8 @@ use std::sync::Arc;
 use crate::layout;
 use crate::store::{CollectionStore, damaged};
 
-/// An open tuple file in a collection. Every block is checked against the index, the index against its digest, and its totals against the
-/// manifest.
+/// An open tuple file in a collection. Every block is checked against the index, the index against
+/// its digest, and its totals against the manifest.
 #[derive(Debug, Clone)]
 pub struct TupleObject {
     store: CollectionStore,
@@ -22,17 +22,18 @@ pub struct TupleObject {
 }
 
 impl CollectionStore {
-    /// Opens a tuple file: two requests, or three if its index is long; one if it is encrypted and small.
+    /// Opens a tuple file. This takes two requests, three if the index is long, or one if the file
+    /// is encrypted and small.
     ///
     /// # Errors
-    /// `NotFound` or `Corrupted`, naming the object; otherwise what the store failed with.
+    /// `NotFound` or `Corrupted`, naming the object. Otherwise the store's error.
     pub async fn open_tuples(
         &self,
         path: &LayerPath,
         object: &ObjectRef,
     ) -> Result<TupleObject, Fault> {
         let at = layout::data(path).join(object.name.as_str());
-        // A damaged answer is asked for again, like everywhere.
+        // Retry a corrupted response, as all reads do.
         let (index, frame) = self
             .retrying(|| self.read_tuple_index(&at, object.length.0))
             .await
@@ -58,8 +59,8 @@ impl CollectionStore {
 }
 
 impl TupleObject {
-    /// The rows, a block at a time, which is all that is in memory: as stored, as columns and as rows. The stream ends after its first
-    /// error.
+    /// Streams the rows one block at a time. Only that block is in memory, in its stored, column
+    /// and row forms. The stream ends after its first error.
     #[must_use]
     pub fn read(&self) -> BoxStream<'static, Result<TupleRows, Fault>> {
         let state = (self.clone(), 0usize, TupleDecoder::default());
@@ -79,7 +80,7 @@ impl TupleObject {
         block: TupleBlock,
         decoder: TupleDecoder,
     ) -> Result<(TupleRows, TupleDecoder), Fault> {
-        // The buffers of the decoder go with an attempt that fails, and others are made.
+        // A failed attempt drops the decoder's buffers, and the next one allocates new ones.
         let buffers = std::sync::Mutex::new(Some(decoder));
         self.store
             .retrying(|| async {

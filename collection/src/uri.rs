@@ -1,4 +1,4 @@
-//! Where one store of a collection is, as users write it.
+//! The URI of one store of a collection, as users write it.
 
 mod location;
 pub(crate) mod parameters;
@@ -16,7 +16,7 @@ use url::Url;
 use crate::cloud;
 use parameters::{Parameters, invalid, name};
 
-/// The schemes that this build opens, for errors.
+/// The hint that lists the schemes supported by this build.
 const SCHEMES: &str = "s3://BUCKET/PATH, gs://BUCKET/PATH, azure-blob://CONTAINER/PATH, file:///PATH, nodelocal://self/PATH, external://CONNECTION/PATH and \
      memory://NAME can be opened; docs/STORAGE.md has their parameters";
 
@@ -25,20 +25,21 @@ const SCHEMES: &str = "s3://BUCKET/PATH, gs://BUCKET/PATH, azure-blob://CONTAINE
 pub enum Scheme {
     /// A directory: `file:///absolute/path`.
     File,
-    /// A directory below each process's own directory for such: `nodelocal://self/path`.
+    /// A directory below each process's external I/O directory: `nodelocal://self/path`.
     NodeLocal,
     /// Memory of this process, for demonstrations and tests: `memory://name`.
     Memory,
-    /// Amazon S3, and what speaks its protocol: `s3://bucket/path`.
+    /// Amazon S3 and compatible services: `s3://bucket/path`.
     S3,
     /// Google Cloud Storage: `gs://bucket/path`.
     Google,
-    /// Azure Blob Storage: `azure-blob://container/path`; `azure`, `azure-storage` and `az` are the same.
+    /// Azure Blob Storage: `azure-blob://container/path`. `azure`, `azure-storage` and `az` are
+    /// aliases.
     Azure,
 }
 
 impl Scheme {
-    /// The one spelling by which URIs are printed.
+    /// Returns the canonical spelling, which printed URIs use.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -51,7 +52,7 @@ impl Scheme {
         }
     }
 
-    /// Whether it is reached over a network that Holdfast does not own.
+    /// Returns whether the store is reached over a network that Holdfast does not own.
     #[must_use]
     pub const fn is_cloud(self) -> bool {
         matches!(self, Self::S3 | Self::Google | Self::Azure)
@@ -107,16 +108,17 @@ impl fmt::Display for Scheme {
     }
 }
 
-/// Whose data a store takes, where a collection has several.
+/// The data that a store receives, if a collection has several stores.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StoreLocality {
-    /// Whatever has no store of its own.
+    /// All data that has no store of its own.
     Default,
     /// The data of members in this tier.
     Tier(Tier),
 }
 
-/// The URI of one store, checked. It prints as its address: without secrets, in the one spelling by which places are compared.
+/// The validated URI of one store. It prints as its address: without secrets, in the canonical
+/// spelling used to compare locations.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CollectionUri {
     scheme: Scheme,
@@ -126,45 +128,46 @@ pub struct CollectionUri {
 }
 
 impl CollectionUri {
-    /// The kind of store.
+    /// Returns the kind of store.
     #[must_use]
     pub fn scheme(&self) -> Scheme {
         self.scheme
     }
 
-    /// The directory's absolute path, the name of the store in memory, or the bucket and the path in it.
+    /// Returns the directory's absolute path, the name of the in-memory store, or the bucket and
+    /// the path in it.
     #[must_use]
     pub fn place(&self) -> &str {
         &self.place
     }
 
-    /// The bucket or container of a store in a cloud.
+    /// Returns the bucket or container of a cloud store.
     #[must_use]
     pub fn bucket(&self) -> &str {
         self.place.split('/').next().unwrap_or_default()
     }
 
-    /// The path in the bucket; empty if the collection is the bucket's root.
+    /// Returns the path in the bucket, which is empty if the collection is the bucket's root.
     #[must_use]
     pub fn prefix(&self) -> &str {
         self.place.split_once('/').map_or("", |(_, path)| path)
     }
 
-    /// Whose data it takes, if that was said.
+    /// Returns the locality whose data the store receives, if specified.
     #[must_use]
     pub fn locality(&self) -> Option<&StoreLocality> {
         self.locality.as_ref()
     }
 
-    /// The class in which data objects are stored, if not in the bucket's own. Metadata never is: an archive cannot be listed nor read
-    /// at once.
+    /// Returns the storage class for data objects, if it is not the bucket's default. Metadata
+    /// never uses it, because an archive cannot be listed or read immediately.
     #[must_use]
     pub fn data_class(&self) -> Option<&str> {
         let given = self.parameters.get(name::S3_CLASS);
         given.or_else(|| self.parameters.get(name::STORAGE_CLASS))
     }
 
-    /// For how many days objects that are written here cannot be removed; 0 if nothing is said of that.
+    /// Returns for how many days new objects cannot be removed, or 0 if unspecified.
     #[must_use]
     pub fn lock_days(&self) -> u64 {
         let days = self.parameters.get(name::LOCK_DAYS);
@@ -175,7 +178,8 @@ impl CollectionUri {
         &self.parameters
     }
 
-    /// The URI with all parameters and **all secrets**, as it can be read back. It is for sealing only.
+    /// Returns the URI in parsable form, with all parameters and **all secrets**. Use it only to
+    /// encrypt the URI.
     #[must_use]
     pub fn expose(&self) -> String {
         let mut query = self.parameters.query();
@@ -191,31 +195,31 @@ impl CollectionUri {
         with_query(self.bare(), &query)
     }
 
-    /// The URI with all parameters, the values of secret ones redacted.
+    /// Returns the URI with all parameters, and the secret values redacted.
     #[must_use]
     pub fn redacted(&self) -> String {
         with_query(self.bare(), &self.parameters.redacted(self.scheme))
     }
 
-    /// The values of secret parameters, for those that look for them where they must not be.
+    /// Returns the values of secret parameters, for checks that they have not leaked.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
         self.parameters.secrets(self.scheme)
     }
 
-    /// Whether the address says all there is to say, so that nothing need be sealed.
+    /// Returns whether the address is the complete URI, so that nothing needs to be encrypted.
     #[must_use]
     pub fn is_address(&self) -> bool {
         self.parameters.is_address(self.scheme)
     }
 
-    /// The same place, whosever data it takes.
+    /// Returns the same URI without its locality.
     #[must_use]
     pub fn without_locality(mut self) -> Self {
         self.locality = None;
         self
     }
 
-    /// A directory.
+    /// Creates the URI of a directory.
     ///
     /// # Errors
     /// `InvalidArgument` if the path is not absolute.
@@ -245,10 +249,10 @@ impl CollectionUri {
         }
     }
 
-    /// Scheme and place, without parameters.
+    /// Formats the scheme and location, without parameters.
     fn bare(&self) -> String {
         match self.scheme {
-            // The path is written as a URL, so that what is printed can be read back.
+            // Write the path as a URL, so that the output can be parsed again.
             Scheme::File => match Url::from_file_path(&self.place) {
                 Ok(url) => url.to_string(),
                 Err(()) => format!("file://{}", self.place),
@@ -269,7 +273,7 @@ fn with_query(bare: String, query: &str) -> String {
     }
 }
 
-/// A path with what a URI cannot hold written as `%XX`.
+/// Percent-encodes a path, as `%XX`, for use in a URI.
 fn encoded(path: &str) -> String {
     const KEPT: percent_encoding::AsciiSet = percent_encoding::NON_ALPHANUMERIC
         .remove(b'/')
@@ -281,7 +285,7 @@ fn encoded(path: &str) -> String {
     percent_encoding::utf8_percent_encode(path, &KEPT).to_string()
 }
 
-/// The components of a path with single slashes between them, and none around them.
+/// Normalises a path to single slashes between its components, and none around them.
 fn components(path: &str) -> Result<String, Fault> {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
     let is_legal = |part: &str| part != "." && part != ".." && !part.chars().any(char::is_control);
@@ -294,7 +298,7 @@ fn components(path: &str) -> Result<String, Fault> {
     }
 }
 
-/// The part of a URI that names a host elsewhere, and the path after it, decoded.
+/// Returns the decoded host and path of a URI.
 fn host_and_path(url: &Url) -> Result<(String, String), Fault> {
     let decode = |text: &str| {
         let decoded = percent_decode_str(text).decode_utf8();
@@ -374,8 +378,9 @@ fn read_locality(parameters: &mut Parameters) -> Result<Option<StoreLocality>, F
 impl FromStr for CollectionUri {
     type Err = Fault;
 
-    /// Reads a URI. Unknown schemes, unknown parameters and contradictions are errors, and no error repeats what could be a credential. That
-    /// credentials are missing is found when it is opened: an address is a URI too.
+    /// Parses a URI. Unknown schemes, unknown parameters and contradictions are errors, and no
+    /// error includes a possible credential. Missing credentials are only detected when the store
+    /// is opened, because a bare address is also a valid URI.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let url = Url::parse(text.trim()).map_err(|error| {
             Fault::new(

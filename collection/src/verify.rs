@@ -1,4 +1,4 @@
-//! Comparing stored objects with what a manifest says of them.
+//! Verifies stored objects against their manifest.
 
 use holdfast_format::{CatalogFile, ManifestEntry, SpanFileReader, TupleFileReader};
 use holdfast_types::{ByteCount, ErrorCode, Fault, Findings, LayerPath, ObjectKind, RowCount};
@@ -6,18 +6,18 @@ use holdfast_types::{ByteCount, ErrorCode, Fault, Findings, LayerPath, ObjectKin
 use crate::layers::data_key;
 use crate::store::{CollectionStore, StoredObject, damaged};
 
-/// How thoroughly objects are looked at.
+/// The depth of a verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Depth {
-    /// Each exists with its length.
+    /// Checks that each object exists and has the right length.
     Length,
-    /// Each has its digest, too: every byte is read.
+    /// Also checks each digest, which reads every byte.
     Digest,
-    /// Each can be decoded, too, and holds as many rows as it should.
+    /// Also decodes each object and checks its row count.
     Rows,
 }
 
-/// An object that is not what it should be.
+/// A damaged or missing object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     /// Its key in the collection.
@@ -26,32 +26,34 @@ pub struct Damage {
     pub fault: Fault,
 }
 
-/// What a verification found.
+/// The result of a verification.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VerifyReport {
-    /// Objects looked at.
+    /// The number of objects checked.
     pub objects: u64,
     /// Stored bytes read.
     pub bytes: ByteCount,
-    /// Rows in them (counted with [`Depth::Rows`], else as the manifest says).
+    /// The rows in the objects. [`Depth::Rows`] counts them, and other depths take the number from
+    /// the manifest.
     pub rows: u64,
     /// The first [`VerifyReport::MOST_NAMED`] damaged or missing objects, in the order of the list.
     pub damaged: Vec<Damage>,
-    /// How many there are.
+    /// The total number of damaged or missing objects.
     pub damaged_objects: u64,
 }
 
 impl VerifyReport {
-    /// How many damaged objects are named: the list would not get more useful. As in CockroachDB.
+    /// The maximum number of damaged objects that are listed, as in CockroachDB. A longer list
+    /// would not be more useful.
     pub const MOST_NAMED: usize = Findings::MOST_NAMED;
 
-    /// Whether everything is as it should be.
+    /// Returns whether no damage was found.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         self.damaged_objects == 0
     }
 
-    /// What is wrong, for people.
+    /// Returns the findings in human-readable form.
     #[must_use]
     pub fn findings(&self) -> Findings {
         let named = self.damaged.iter().map(|one| one.fault.message.clone());
@@ -61,7 +63,7 @@ impl VerifyReport {
         }
     }
 
-    /// Notes a damaged object.
+    /// Records a damaged object.
     pub(crate) fn add(&mut self, damage: Damage) {
         self.damaged_objects += 1;
         if self.damaged.len() < Self::MOST_NAMED {
@@ -71,10 +73,11 @@ impl VerifyReport {
 }
 
 impl CollectionStore {
-    /// Looks at objects of a layer one after another, however many are damaged, and adds what it finds to the report.
+    /// Verifies objects of a layer one after another, continuing after damage, and adds the results
+    /// to the report.
     ///
     /// # Errors
-    /// What the store failed with, if it is neither damage nor absence: nothing is said about the object then.
+    /// A store error other than damage or absence. The object is then not reported.
     pub async fn verify_objects(
         &self,
         path: &LayerPath,

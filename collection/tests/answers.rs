@@ -1,4 +1,4 @@
-//! What stores and proxies answer, read as their documentation says.
+//! Checks that the responses of stores and proxies are interpreted as documented.
 
 use bytes::Bytes;
 use holdfast_collection::{
@@ -13,7 +13,7 @@ use holdfast_types::{
 use http::{Method, StatusCode};
 use std::sync::Arc;
 
-/// Knows no deletes in bulk, and answers single ones with this error, if there is one.
+/// Rejects bulk deletes, and answers single deletes with this error, if there is one.
 #[derive(Debug, Clone, Copy)]
 struct Deletes(Option<(StatusCode, &'static str)>);
 
@@ -27,7 +27,7 @@ impl Behaviour for Deletes {
     }
 }
 
-/// A proxy that loses the condition of a write.
+/// A proxy that drops the condition of a write.
 #[derive(Debug)]
 struct LosesConditions;
 
@@ -67,7 +67,7 @@ fn file() -> (Vec<Bytes>, SpanFileSummary) {
     (vec![bytes], summary)
 }
 
-/// A claim and an object of a job that did not get further.
+/// Leaves the claim and one object of an unfinished job.
 async fn leave_something(store: &CollectionStore) {
     store.claim(&path(), CLAIM).await.expect("claimed");
     let (chunks, summary) = file();
@@ -140,7 +140,7 @@ async fn a_conflict_stored_nothing_and_is_tried_again() {
 
 #[tokio::test]
 async fn a_store_that_ignores_the_condition_of_a_write_is_refused() {
-    // Signatures cover the header that is lost.
+    // Use an anonymous server, because signatures cover the dropped header.
     let weed = Seaweed::start(SeaweedOptions { anonymous: true });
     let proxy = Proxy::start(weed.port(), Arc::new(LosesConditions)).await;
     let store = open(&weed.uri_at(&proxy.endpoint(), &weed.bucket(), "")).await;

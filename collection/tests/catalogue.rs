@@ -1,4 +1,4 @@
-//! Lists and chains of large collections: requests in proportion to what is shown.
+//! Checks that listing a large collection takes requests in proportion to the output.
 
 use holdfast_collection::{Claim, CollectionStore, CollectionUri, StoreProvider, SystemStores};
 use holdfast_env::Env;
@@ -13,12 +13,12 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// Counts what is asked of a store.
+/// Counts the operations on a store.
 #[derive(Debug, Default)]
 struct Counts(Mutex<BTreeMap<StoreOp, u64>>);
 
 impl Counts {
-    /// What was asked since the last question.
+    /// Returns the counts since the last call.
     fn take(&self) -> BTreeMap<StoreOp, u64> {
         std::mem::take(&mut *self.0.lock().expect("the lock"))
     }
@@ -77,7 +77,7 @@ fn manifest(path: LayerPath, parent: Option<ParentLayer>, end: Hlc) -> Manifest 
     }
 }
 
-/// A chain of so many layers, an hour apart, whose full is at a second.
+/// Writes a chain of `layers` layers, an hour apart, with its full at second `start`.
 async fn chain(store: &CollectionStore, start: u64, layers: u64) -> String {
     let full = full_subdir(at(start).wall);
     let mut parent: Option<ParentLayer> = None;
@@ -114,7 +114,7 @@ async fn a_list_of_ten_thousand_layers_takes_as_many_requests_as_it_has_pages_an
     const LAYERS: u64 = 400;
     let world = world().await;
     for number in 0..CHAINS {
-        // Each starts when the one before it ends: a chain is sixteen days long.
+        // Each chain is sixteen days long, and starts when the previous one ends.
         chain(&world.store, number * LAYERS * 3600, LAYERS).await;
     }
     world.counts.take();
@@ -127,11 +127,11 @@ async fn a_list_of_ten_thousand_layers_takes_as_many_requests_as_it_has_pages_an
             .all(|chain| chain.layers.len() as u64 == LAYERS)
     );
     assert!(chains.windows(2).all(|pair| pair[0].end < pair[1].end));
-    // A page of a listing has a thousand names. 25 chains of 16 days are in 15 months of 3 years.
+    // A listing page has a thousand names. 25 chains of 16 days cover 15 months in 3 years.
     let listed = counts.get(&StoreOp::Listed).copied().unwrap_or_default();
     assert_eq!(listed, CHAINS * LAYERS, "{counts:?}");
     let lists = counts.get(&StoreOp::List).copied().unwrap_or_default();
-    // And the marks of expired chains.
+    // One more listing finds the marks of expired chains.
     assert!(lists <= 1 + 1 + 1 + 3 + 15, "{counts:?}");
     for other in [StoreOp::Get, StoreOp::Head] {
         assert_eq!(counts.get(&other), None, "{counts:?}");
@@ -147,7 +147,7 @@ async fn a_chain_of_four_hundred_layers_takes_a_request_for_each_and_one_for_eac
     let counts = world.counts.take();
     assert_eq!(loaded.all_layers().count(), 400);
     assert_eq!(counts.get(&StoreOp::Get), Some(&400), "{counts:?}");
-    // Whether it has expired.
+    // One request checks whether the chain has expired.
     assert_eq!(counts.get(&StoreOp::Head), Some(&1), "{counts:?}");
     // The days' directories, the list of them, and the index.
     let lists = counts.get(&StoreOp::List).copied().unwrap_or_default();
@@ -159,7 +159,7 @@ async fn what_the_index_lacks_is_found_and_what_is_foreign_is_passed_over() {
     let world = world().await;
     let full = chain(&world.store, 0, 3).await;
     let other = chain(&world.store, 1_000_000, 2).await;
-    // A copy that was made without the index of one chain, with placeholders, and with strangers.
+    // A copy that lacks the index of one chain, and has placeholders and foreign objects.
     let index = format!("metadata/index/{}", full.replace('/', ""));
     let mut to_remove = Vec::new();
     let mut listed = world.raw.list(Some(&Path::from(index.as_str())));

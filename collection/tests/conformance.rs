@@ -1,4 +1,4 @@
-//! The suite over every store of this build, working and failing.
+//! Runs the conformance suite on every store of this build, with and without faults.
 
 use holdfast_collection::{CollectionStore, CollectionUri, StoreProvider, SystemStores};
 use holdfast_env::Env;
@@ -41,7 +41,7 @@ async fn a_directory_keeps_every_promise() {
     run(&uri, None, &env).await;
 }
 
-/// One operation in sixteen fails, drawn from a seed, in one of the ways that a store may fail for a moment.
+/// Fails one operation in sixteen with a transient fault, chosen from a seed.
 #[derive(Debug)]
 struct Sometimes {
     seed: u64,

@@ -1,4 +1,4 @@
-//! What is particular to collections in a directory: durability, damage, strangers, rights.
+//! Tests specific to collections in a directory: durability, damage, foreign files and permissions.
 
 #![expect(
     clippy::disallowed_methods,
@@ -24,7 +24,7 @@ use holdfast_types::{
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A collection in a directory that goes with the test.
+/// A collection in a temporary directory that is removed after the test.
 struct TempCollection {
     directory: tempfile::TempDir,
     store: CollectionStore,
@@ -80,7 +80,7 @@ fn name(sequence: u32) -> DataName {
     DataName::new(task, Epoch(1), sequence)
 }
 
-/// A committed layer of three objects.
+/// Commits a layer of three objects.
 async fn layer(store: &CollectionStore) -> Vec<ManifestEntry> {
     store.claim(&path(), CLAIM).await.expect("free");
     let mut part = PartWriter::new();
@@ -173,7 +173,7 @@ async fn damage_of_every_kind_is_named() {
         assert_eq!(fault.code, code);
         assert!(fault.message.contains(&entries[at].object.name), "{fault}");
     }
-    // The flipped bit lies in a block: the index is sound, and the block is refused when it is read.
+    // The flipped bit is in a block. The index is intact, and reading the block fails.
     let span = place
         .store
         .open_span(&path(), &entries[0].object)
@@ -198,7 +198,7 @@ async fn a_damaged_manifest_part_or_pointer_is_named_and_never_used() {
         let fault = outcome.await.expect_err("damaged");
         assert_eq!(fault.code, ErrorCode::Corrupted, "{key}");
         assert!(fault.message.contains(&key), "{fault}");
-        // Nobody knows what may go, unless the file list can be read in full.
+        // A sweep cannot decide what to remove unless it can read the whole file list.
         if !key.ends_with("LOCK") {
             let swept = place.store.sweep_layer(&path(), CLAIM).await;
             assert_eq!(swept.expect_err("no sweep").code, ErrorCode::Corrupted);
@@ -257,7 +257,7 @@ async fn strangers_and_placeholders_are_passed_over() {
 async fn half_written_objects_are_never_seen_and_are_swept() {
     let place = TempCollection::new().await;
     layer(&place.store).await;
-    // What a writer that was killed leaves: the staging file of its object.
+    // A killed writer leaves the staging file of its object.
     let data = place.file(&format!("{}/data", path()));
     std::fs::write(data.join("5-0-2-0.hfs#1"), "half").expect("written");
     std::fs::write(data.join("6-0-2-0.hfs#1"), "of another job").expect("written");
@@ -265,7 +265,7 @@ async fn half_written_objects_are_never_seen_and_are_swept() {
     let object = summary.object_ref("5-0-2-0.hfs");
     let read = place.store.get_verified(&path(), &object).await;
     assert_eq!(read.expect_err("not there").code, ErrorCode::NotFound);
-    // The name is free, whatever the dead writer left.
+    // The name is free despite the dead writer's leftovers.
     let task = TaskId {
         job: CLAIM.job,
         index: 0,
@@ -336,7 +336,7 @@ async fn a_file_in_the_way_is_reported() {
     assert!(fault.hint.is_some());
 }
 
-/// Has no room.
+/// Simulates a full store.
 #[derive(Debug)]
 struct NoRoom;
 
@@ -388,7 +388,7 @@ async fn a_tuple_file_is_kept_and_verified_like_any_object() {
         .await
         .expect("written");
     assert_eq!(object.kind(), ObjectKind::Tuples);
-    // Another name would say that it is a span file.
+    // This name would declare the object a span file.
     put(DataName::new(task, Epoch(1), 0))
         .await
         .expect_err("misnamed");

@@ -1,4 +1,5 @@
-//! Chains that expire: cut off anywhere, refused anywhere, what is shown as restorable can be restored.
+//! Tests expiry. Wherever a removal is interrupted or refused, everything listed as restorable can
+//! be restored.
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -27,9 +28,9 @@ const HOUR: u64 = 3600;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum DeleteFailure {
     None,
-    /// So many succeed, and then none.
+    /// This many deletes succeed, and all later ones fail.
     After(usize),
-    /// Those of paths with this in them are not permitted.
+    /// Deletes of paths that contain this text are denied.
     Denied(String),
 }
 
@@ -101,7 +102,7 @@ impl World {
         keys
     }
 
-    /// What is shown as restorable, layer by layer; every object of it is read.
+    /// Returns the layers that are listed as restorable, after reading all their objects.
     async fn restorable(&self) -> Vec<String> {
         let mut found = Vec::new();
         for chain in self.store.summaries().await.expect("listed") {
@@ -146,7 +147,7 @@ fn mark(full: &str) -> ExpiryMark {
     }
 }
 
-/// A layer with a span file and a part in the store of each member.
+/// Writes a layer with a span file and a part in each member's store.
 async fn layer(
     store: &CollectionStore,
     path: LayerPath,
@@ -234,7 +235,7 @@ async fn layer(
     store.commit_layer(&manifest).await.expect("committed")
 }
 
-/// A chain of a full and so many incrementals, an hour apart.
+/// Writes a chain of a full and `incrementals` incrementals, an hour apart.
 async fn chain(store: &CollectionStore, start: u64, incrementals: u64) -> String {
     let full = full_subdir(at(start).wall);
     let mut last = layer(store, LayerPath::full(full.clone()), None, at(start)).await;
@@ -252,7 +253,7 @@ const TWO: [&str; 2] = [
     "memory://eu?HOLDFAST_LOCALITY=region%3Deu",
 ];
 
-/// Every prefix of the sequence of deletes.
+/// Tests every prefix of the sequence of deletes.
 #[tokio::test(start_paused = true)]
 async fn what_is_shown_can_be_restored_wherever_a_removal_is_cut_off() {
     for stores in [&TWO[..], &["memory://one"]] {
@@ -275,7 +276,7 @@ async fn what_is_shown_can_be_restored_wherever_a_removal_is_cut_off() {
                     marked.len() == 1 && marked.contains(&to_remove),
                     "{marked:?}"
                 );
-                // A copy that lost the mark has the whole chain, or none of it.
+                // A copy without the mark has either the whole chain or none of it.
                 let mark_at = format!("metadata/expired/{}", to_remove.replace('/', ""));
                 world.raws[0]
                     .delete(&Path::from(mark_at))
@@ -299,7 +300,8 @@ async fn what_is_shown_can_be_restored_wherever_a_removal_is_cut_off() {
                 break;
             }
         }
-        // 3 layers with 2 objects, 2 parts, a manifest, a claim and a line each, the pointer, and the mark; descriptions.
+        // 3 layers, each with 2 objects, 2 parts, a manifest, a claim and an index entry; the
+        // pointer and the mark; the descriptions.
         let descriptions = if stores.len() > 1 { 3 } else { 0 };
         assert_eq!(cuts, 3 * 7 + 2 + descriptions);
     }
@@ -308,13 +310,13 @@ async fn what_is_shown_can_be_restored_wherever_a_removal_is_cut_off() {
 #[tokio::test(start_paused = true)]
 async fn what_a_store_refuses_is_counted_and_tried_again() {
     let cases = [
-        // Without the pointer, or a line, or data, the chain goes on being removed.
+        // Removal continues if the pointer, an index entry or data cannot be deleted.
         ("metadata/latest", 1, true),
         ("metadata/index", 3, true),
         ("/data/", 6, true),
         ("BACKUP-LOCK", 3, true),
         ("metadata/expired", 1, true),
-        // With its head all stays.
+        // If the full's manifest stays, everything stays.
         ("MANIFEST", 1, false),
     ];
     for (part, refused, goes_on) in cases {
@@ -360,7 +362,7 @@ async fn nobody_reads_or_goes_on_with_what_has_expired() {
         cluster: CLUSTER,
         job: JobId(7),
     };
-    // Whose claim is there before is told to whoever wants to remove the chain.
+    // A claim that exists beforehand is reported to the caller that wants to remove the chain.
     world.store.claim(&begun, claim).await.expect("free");
     let unfinished = world.store.unfinished(&to_remove).await.expect("listed");
     assert_eq!(unfinished.len(), 1);
@@ -409,7 +411,7 @@ async fn nobody_reads_or_goes_on_with_what_has_expired() {
     let latest = world.store.latest().await.expect_err("nothing is left");
     assert_eq!(latest.code, ErrorCode::NotFound);
 
-    // A damaged mark is one all the same.
+    // A damaged mark still counts.
     world.raws[0]
         .put(&at_mark, Bytes::from_static(b"holdfast").into())
         .await
@@ -420,7 +422,7 @@ async fn nobody_reads_or_goes_on_with_what_has_expired() {
         .await
         .expect_err("expired");
     assert!(fault.message.contains("has expired"), "{fault}");
-    // An empty object is none: tools that copy trees leave them behind.
+    // An empty object is not a mark. Tools that copy trees leave such objects behind.
     world.raws[0]
         .put(&at_mark, Bytes::new().into())
         .await
@@ -531,7 +533,7 @@ async fn a_chain_that_is_gone_is_not_marked_again() {
     let report = world.store.expire_chain(&mark(&to_remove)).await;
     assert!(report.expect("removed").is_complete());
     let left = world.keys().await;
-    // A mark would stay.
+    // Deny deletes of marks, so that a new mark would remain.
     world.failure(DeleteFailure::Denied("metadata/expired/".to_owned()));
     let report = world.store.expire_chain(&mark_by_another(&to_remove)).await;
     assert_eq!(report, Ok(ExpiryReport::default()));

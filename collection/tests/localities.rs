@@ -1,4 +1,4 @@
-//! Collections of several stores: what goes where, and how it is found again.
+//! Tests where data goes in a collection with several stores, and how it is found again.
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -110,7 +110,7 @@ fn path() -> LayerPath {
     LayerPath::full(full_subdir(end().wall))
 }
 
-/// A committed layer with an object of each member, and the entries.
+/// Commits a layer with one object per member, and returns it with its entries.
 async fn layer(store: &CollectionStore) -> (Layer, Vec<ManifestEntry>) {
     store.claim(&path(), CLAIM).await.expect("free");
     store.claim(&path(), CLAIM).await.expect("ours");
@@ -191,7 +191,7 @@ async fn layer(store: &CollectionStore) -> (Layer, Vec<ManifestEntry>) {
     (layer, entries)
 }
 
-/// Everything can be read back through a collection.
+/// Checks that everything can be read back through a collection.
 async fn assert_whole(store: &CollectionStore, entries: &[ManifestEntry]) -> Result<(), Fault> {
     let layer = store.load_layer(&path()).await?;
     let listed: Vec<Vec<ManifestEntry>> = store.entries(&layer).try_collect().await?;
@@ -204,7 +204,7 @@ async fn assert_whole(store: &CollectionStore, entries: &[ManifestEntry]) -> Res
     Ok(())
 }
 
-/// A line to the stores that damages one bit of every object, the first time that it is read.
+/// A provider that corrupts one bit of every object on its first read.
 #[derive(Debug)]
 struct OneBit {
     bit: u64,
@@ -222,7 +222,8 @@ impl FaultPlan for OneBit {
     }
 }
 
-/// Whichever bit it is: lengths in a file list ask for bytes that there are not, and a description looks like another's.
+/// Any bit may flip. A length in a file list may then point past the end, and a description may
+/// look like another layer's.
 #[tokio::test(start_paused = true)]
 async fn what_is_damaged_on_its_way_is_asked_for_again() {
     let world = World::new();
@@ -244,7 +245,7 @@ async fn what_is_damaged_on_its_way_is_asked_for_again() {
     }
 }
 
-/// Z1: bytes of a locality that has a store are in no other.
+/// Z1: the bytes of a locality that has its own store are in no other store.
 #[tokio::test]
 async fn bytes_of_a_locality_are_in_its_store_and_in_no_other() {
     let world = World::new();
@@ -287,7 +288,7 @@ async fn bytes_of_a_locality_are_in_its_store_and_in_no_other() {
         .collect();
     assert_eq!(held, [(2, 1); 3]);
 
-    // A byte that is somewhere else is found.
+    // A misplaced object is detected.
     let stray = Path::from(format!("{full}/data/5-2-1-0.hfs"));
     let bytes = world.raw("b").get(&stray).await.expect("there").bytes();
     let bytes = bytes.await.expect("whole");
@@ -312,7 +313,7 @@ async fn bytes_of_a_locality_are_in_its_store_and_in_no_other() {
 async fn parts_are_found_wherever_they_were_moved_to() {
     let world = World::new();
     let (_, entries) = layer(&world.to_write().await).await;
-    // In any order, moved one by one, and all in one place.
+    // The stores may be in any order, moved individually, or all moved to one location.
     assert_whole(&world.to_read(&["home", "b", "eu"]).await, &entries)
         .await
         .expect("whole");

@@ -1,4 +1,5 @@
-//! A store that fails for a while: what is tried again, what is settled by looking, and what is said at last.
+//! Tests a store that fails temporarily: which operations are retried, which are resolved by
+//! reading back, and the final error.
 
 use bytes::Bytes;
 use holdfast_collection::{
@@ -76,7 +77,7 @@ async fn what_passes_is_tried_again_until_it_has_passed() {
         .put_data(&path(), name(0), chunks.clone(), &summary)
         .await
         .expect("written at last");
-    // Done, and said to have failed: what is there is compared, and is ours.
+    // The write succeeds but reports failure. Comparing the stored object shows that it is ours.
     way.faults.expect(Method::PUT, [Act::FailAfter; 3]);
     way.store
         .put_data(&path(), name(1), chunks.clone(), &summary)

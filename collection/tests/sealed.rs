@@ -1,4 +1,5 @@
-//! Encrypted layers: they keep every promise of the others, nothing of them can be changed unnoticed, and nothing of their content is in them.
+//! Tests encrypted layers. They keep all guarantees of unencrypted ones, every change is detected,
+//! and they reveal none of their content.
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -24,9 +25,9 @@ const CLAIM: Claim = Claim {
     cluster: ClusterId([1; 16]),
     job: JobId(5),
 };
-/// Found in nothing that is stored.
+/// Plaintext that must not appear in any stored object.
 const CANARY: &[u8] = b"canary of a row";
-/// An encrypted chunk as stored.
+/// The stored size of an encrypted chunk.
 const CHUNK: usize = (64 << 10) + 16;
 const HEAD: usize = 64;
 
@@ -42,7 +43,7 @@ fn path(second: u64) -> LayerPath {
     LayerPath::full(full_subdir(end(second).wall))
 }
 
-/// A collection in memory of which the test sees the objects.
+/// An in-memory collection whose raw objects the test can access.
 struct World {
     objects: Arc<dyn ObjectStore>,
     clear: CollectionStore,
@@ -83,7 +84,7 @@ impl World {
         put.expect("is written");
     }
 
-    /// A copy that may be damaged.
+    /// Returns a copy that the test may damage.
     async fn copy(&self) -> Self {
         let copy = Self::new().await;
         for at in self.keys().await {
@@ -93,7 +94,7 @@ impl World {
     }
 }
 
-/// Rows that hardly compress, and hold the canary.
+/// Returns a barely compressible row that contains the canary.
 fn row(at: u32) -> Vec<u8> {
     let mut state = u64::from(at) << 32 | 0x9e37;
     let mut row = CANARY.to_vec();
@@ -117,7 +118,8 @@ fn name(sequence: u32, kind: ObjectKind) -> DataName {
     }
 }
 
-/// A committed layer with an object of each kind, the first of several chunks, and another of its kind.
+/// Commits a layer with one object of each kind, of which the first has several chunks, and a
+/// second object of that first kind.
 async fn layer(world: &World, key: &DataKey, second: u64) -> Vec<ManifestEntry> {
     let (store, path) = (world.sealed(key), path(second));
     store.claim(&path, CLAIM).await.expect("free");
@@ -204,8 +206,8 @@ async fn layer(world: &World, key: &DataKey, second: u64) -> Vec<ManifestEntry> 
     entries
 }
 
-/// Reads all of a layer in the ways that restores and verifications do: by whole objects with their digests, and then without these, in
-/// ranges, so that what holds is the encryption.
+/// Reads a whole layer as restores and verifications do. It reads whole objects with their digests
+/// first, and then ranges without digests, where only the encryption protects the data.
 async fn read(world: &World, key: &DataKey, second: u64) -> Result<u64, Fault> {
     let path = path(second);
     let info = world.clear.key_info(&path.full).await?;
@@ -254,7 +256,8 @@ fn is_of_index(at: &Path) -> bool {
     at.as_ref().starts_with("metadata/index/")
 }
 
-/// Objects that are not encrypted, and have ways of their own to notice changes, which other tests try: claims and pointers.
+/// Returns false for unencrypted objects such as claims and pointers. They detect changes in their
+/// own ways, which other tests cover.
 fn is_encrypted(at: &Path) -> bool {
     let name = at.as_ref();
     let is_pointer = name.contains("LATEST-") || is_of_index(at);
@@ -287,7 +290,7 @@ async fn an_encrypted_layer_is_read_back_and_shows_nothing() {
         );
         assert_eq!(bytes.starts_with(b"HFSEAL\r\n"), is_encrypted(&at), "{at}");
     }
-    // What a verification without a key compares is what is stored.
+    // A verification without a key compares the stored bytes.
     for entry in &entries {
         let at = Path::from(format!("{}/data/{}", path(0), entry.object.name));
         let stored = world.get(&at).await;
@@ -308,7 +311,7 @@ async fn a_missing_and_a_wrong_key_are_told_apart() {
     let wrong = world.sealed(&key(2)).load_layer(&path(0)).await;
     let wrong = wrong.expect_err("another key");
     assert!(wrong.message.contains("another key"), "{wrong}");
-    // And a layer that is not encrypted, in a chain that is.
+    // An unencrypted layer in an encrypted chain.
     let plain = World::new().await;
     plain
         .put(&Path::from(format!("{}/MANIFEST", path(0))), "HFMANIF\n")
@@ -325,7 +328,8 @@ async fn nothing_of_an_encrypted_layer_can_be_changed_unnoticed() {
     for at in world.keys().await {
         let sound = world.get(&at).await;
         let mut changes: Vec<(String, Option<Vec<u8>>)> = vec![("removed".into(), None)];
-        // Of small objects every byte, of others a dense sample, and all around the ends of chunks.
+        // Test every byte of small objects, a dense sample of the others, and the bytes around
+        // chunk boundaries.
         let step = (sound.len() / 600).max(1);
         let around = |at: usize| at.saturating_sub(2)..at + 2;
         let chunks = (0..=sound.len() / CHUNK).map(|chunk| HEAD + chunk * CHUNK);
@@ -352,7 +356,8 @@ async fn nothing_of_an_encrypted_layer_can_be_changed_unnoticed() {
             changes.push(("chunk 1 left out".into(), Some(without)));
         }
         for (what, changed) in changes {
-            // A claim has done its work when the layer exists, and nobody reads it then. What the index lacks or says wrongly is looked for.
+            // A claim is not read once its layer exists. Missing or wrong index entries are looked
+            // up in the store.
             if at.as_ref().ends_with("BACKUP-LOCK") || is_of_index(&at) {
                 continue;
             }
@@ -374,7 +379,7 @@ async fn nothing_of_an_encrypted_layer_can_be_changed_unnoticed() {
 async fn no_object_can_stand_in_for_another_one() {
     let world = World::new().await;
     layer(&world, &key(1), 0).await;
-    // Another chain with the same content, and another layer of the same chain's key.
+    // Another chain with the same content, and another layer with the same chain key.
     layer(&world, &key(2), 100).await;
     let sibling = World::new().await;
     layer(&sibling, &key(1), 100).await;
@@ -389,7 +394,7 @@ async fn no_object_can_stand_in_for_another_one() {
                     continue;
                 }
                 let changed = world.copy().await;
-                // The newest full is the one that is read.
+                // Readers use the newest full.
                 for pointer in changed.keys().await {
                     let body = changed.get(&pointer).await;
                     if pointer.as_ref().contains("LATEST-") && body != first.as_bytes() {
@@ -434,7 +439,7 @@ async fn the_newest_key_info_counts_and_an_older_one_helps_out() {
     );
     let newest = world.clear.key_info(&full).await.expect("reads");
     assert_eq!(newest.expect("is there").number, 2);
-    // Damaged, and an empty placeholder of a tool.
+    // A damaged object, and an empty placeholder from a tool.
     world
         .put(&Path::from(format!("{full}/keys/2.hfk")), "damaged")
         .await;

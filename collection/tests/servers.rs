@@ -1,4 +1,5 @@
-//! The suite over real servers: S3 (plain, TLS, roles, object lock), Azure Blob Storage, and Google's protocol as far as it can be had.
+//! Runs the conformance suite on real servers: S3 (plain, TLS, roles, object lock), Azure Blob
+//! Storage, and Google's protocol as far as it can be emulated.
 
 use holdfast_collection::{
     CollectionStore, CollectionUri, StoreOptions, StoreProvider, SystemStores,
@@ -86,7 +87,7 @@ async fn a_wrong_secret_is_refused_and_not_repeated() {
     );
 }
 
-/// No key has two versions, and none of them can be removed.
+/// Asserts that no key has two versions, and that no version can be removed.
 fn assert_immutable(weed: &Seaweed, bucket: &str) {
     let versions = weed.versions(bucket);
     let keys: BTreeSet<&String> = versions.iter().map(|(key, _)| key).collect();
@@ -124,8 +125,8 @@ async fn azure_keeps_every_promise() {
     run(&azurite.uri(&azurite.container()), StoreOptions::default()).await;
 }
 
-/// Google's client against another server, through a translator: the promises are kept by that client's requests as far as
-/// this can show. Google's own service was never asked.
+/// Runs Google's client against another server through an adapter. This shows only that the
+/// client's requests keep the guarantees. It has never run against Google's own service.
 #[tokio::test]
 async fn the_client_for_google_keeps_every_promise() {
     let weed = Seaweed::start(SeaweedOptions { anonymous: true });

@@ -1,4 +1,4 @@
-//! Asking members something, through a worker near them.
+//! Queries members through a worker near them.
 
 use holdfast_proto::{CheckOrder, CheckWhat, v1};
 use holdfast_types::{ErrorCode, Fault, Incarnation, MemberRecord, SourceKind, WorkerId};
@@ -8,11 +8,12 @@ use crate::core::Core;
 use crate::leader_term::{CheckOutcome, LeaderTerm};
 use crate::questions::Question;
 
-/// How often one looks whether the worker that was asked is still there.
+/// The interval between checks that the queried worker is still connected.
 const GLANCE: Duration = Duration::from_millis(500);
 
-/// Has a member looked at, or one hold on it, or what a restore would make there: who was asked (empty: nobody was there), and the answer. There is no end to the waiting but
-/// that of the worker's stream.
+/// Has a worker check a member, one of its holds, or what a restore would create there. Returns the
+/// worker's name (empty if there was none) and the result. There is no timeout: only the end of the
+/// worker's stream ends the wait.
 pub(crate) async fn ask_member(
     core: &Core,
     term: &LeaderTerm,
@@ -65,7 +66,7 @@ fn gone(worker: &WorkerId) -> Fault {
     .hint("try again in a moment")
 }
 
-/// No worker is there at all.
+/// Builds the error for a cluster without any connected worker.
 pub(crate) fn no_worker() -> Fault {
     Fault::new(ErrorCode::Unavailable, "no worker is connected").hint(
         "start one: `holdfast start --role worker --worker-id NAME --join HOST:PORT --key-file FILE`",

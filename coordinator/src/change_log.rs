@@ -1,9 +1,10 @@
-//! One line in the log for each change that was asked for. Who asked stands in the line too: front ends put it into the span of the request.
+//! Logs one line for each requested change. The line includes the requester, which front ends put
+//! into the request's span.
 
 use holdfast_ledger::{AccessChange, Action, Outcome};
 use holdfast_types::{ControlVerb, ErrorCode, Fault, ScheduleVerb};
 
-/// Tells what a command has changed, unless it is one of the leader's own.
+/// Logs the change that a command made, unless the leader issued the command itself.
 pub(crate) fn note(action: &Action, result: &Result<Outcome, Fault>) {
     match result {
         Ok(outcome) => {
@@ -16,12 +17,12 @@ pub(crate) fn note(action: &Action, result: &Result<Outcome, Fault>) {
                 tracing::warn!(%fault, "perhaps: {change}");
             }
         }
-        // The change is not made, and the error goes to whoever asked for it.
+        // The change was not made, and the requester receives the error.
         Err(_) => {}
     }
 }
 
-/// The line for a change, if it gets one. A batch of changes gets that of the first.
+/// Returns the log line for a change, if it has one. A batch uses the line of its first change.
 fn made(action: &Action, outcome: &Outcome) -> Option<String> {
     match (action, outcome) {
         (Action::Batch(actions), Outcome::Batch(outcomes)) => {
@@ -100,7 +101,7 @@ fn describe(action: &Action) -> Option<String> {
             AccessChange::Disallow(store) => format!("store {} disallowed", store.prefix),
             AccessChange::Record { .. } => return None,
         },
-        // What the leader does by itself.
+        // The leader's own commands.
         Action::InitCluster { .. }
         | Action::RegisterWorker { .. }
         | Action::ExpireWorker { .. }

@@ -1,4 +1,4 @@
-//! What a coordinator is started with.
+//! The configuration of a coordinator.
 
 use holdfast_env::PlaintextPolicy;
 use holdfast_ledger::{Command, Ledger, LogPosition, Outcome};
@@ -12,26 +12,26 @@ use std::time::Duration;
 use crate::access::AuditSink;
 use crate::api::ControlLimits;
 
-/// How a node without a log comes to belong to a cluster. A node with a log belongs to one already.
+/// How a node without a log joins a cluster. A node with a log already belongs to one.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Bootstrap {
-    /// It waits for `holdfast init`, or to be added to a cluster.
+    /// The node waits for `holdfast init`, or to be added to a cluster.
     #[default]
     Wait,
-    /// It starts a cluster by itself with these coordinators, itself included; empty: with itself alone. Exactly one
-    /// node of a new cluster may do so.
+    /// The node creates a cluster of these coordinators, including itself. An empty list means
+    /// itself alone. Exactly one node of a new cluster may do this.
     Init(Vec<(NodeId, String)>),
 }
 
-/// Called with the texts of violated ledger invariants. Production ends the process: a state that is known to be wrong must not be
-/// acted on.
+/// Called with the descriptions of violated ledger invariants. In production it aborts the process,
+/// which must not act on a state known to be wrong.
 #[derive(Clone)]
 pub struct ViolationHook(Arc<Hook>);
 
 type Hook = dyn Fn(&[String]) + Send + Sync;
 
 impl ViolationHook {
-    /// Another reaction, for tests and the simulator.
+    /// Creates a custom hook, for tests and the simulator.
     pub fn new(hook: impl Fn(&[String]) + Send + Sync + 'static) -> Self {
         Self(Arc::new(hook))
     }
@@ -53,12 +53,13 @@ impl fmt::Debug for ViolationHook {
     }
 }
 
-/// Sees every command that a node applies, after it. For tests and the simulator; production has none.
+/// Called after every command that a node applies. Only tests and the simulator use it.
 #[derive(Clone)]
 pub struct ApplyHook(pub(crate) Observer<Ledger>);
 
 impl ApplyHook {
-    /// It is called under the lock of the node's state: it must be quick, and read no more than it is given.
+    /// Creates a hook. It runs under the lock of the node's state, so it must be quick and read
+    /// only its arguments.
     pub fn new(
         hook: impl Fn(LogPosition, &Command, &Outcome, &Ledger) + Send + Sync + 'static,
     ) -> Self {
@@ -72,16 +73,17 @@ impl fmt::Debug for ApplyHook {
     }
 }
 
-/// What a coordinator is started with. All times are real time on the node's own clock.
+/// The configuration of a coordinator. All durations are real time on the node's own clock.
 #[derive(Debug, Clone)]
 pub struct CoordinatorConfig {
-    /// Who the node is, where its data is, and raft's timing. An empty advertised address means the one that is listened on.
+    /// The node's identity, its data directory and Raft's timing. An empty advertised address means
+    /// the listen address.
     pub raft: RaftConfig,
-    /// `host:port` to listen on; port 0 takes a free one.
+    /// The `host:port` to listen on. Port 0 picks a free port.
     pub listen: String,
-    /// How a node without a log begins.
+    /// How a node without a log joins a cluster.
     pub bootstrap: Bootstrap,
-    /// The key that every process of the cluster has.
+    /// The key that all processes of the cluster share.
     pub cluster_key: ClusterKey,
     /// Whether coordinators and workers may connect without TLS. Share it with the environment's
     /// network: the coordinator refuses plaintext as soon as every process has TLS.
@@ -91,29 +93,31 @@ pub struct CoordinatorConfig {
     pub secure: bool,
     /// Where the audit log is written besides the ledger.
     pub audit_sink: Option<AuditSink>,
-    /// Bounds on requests.
+    /// The limits on requests.
     pub limits: ControlLimits,
-    /// How much longer than a lease lasts a worker must have been silent before it expires: covers the message's way and what
-    /// two monotonic clocks may differ by over one lease.
+    /// How much longer than the lease duration a worker must be silent before it expires. This
+    /// covers message latency and the drift between two monotonic clocks over one lease.
     pub lease_margin: Duration,
-    /// For one call to a collection.
+    /// The timeout for one call to a collection.
     pub io_timeout: Duration,
-    /// The first backoff of an effect that failed; doubled with each further failure, up to `effect_backoff_most`.
+    /// The first backoff of a failed effect. It doubles with each further failure, up to
+    /// `effect_backoff_most`.
     pub effect_backoff_first: Duration,
-    /// See `effect_backoff_first`.
+    /// The maximum backoff of a failed effect, which starts at `effect_backoff_first`.
     pub effect_backoff_most: Duration,
-    /// How often one looks how holds stand on members whose history is a log: what they keep costs those members' disks.
+    /// The interval between checks of the holds on log-based members. The retained log consumes
+    /// those members' disks.
     pub hold_look_every: Duration,
-    /// Whether the ledger's invariants are checked while it runs.
+    /// Whether to check the ledger's invariants at run time.
     pub check_invariants: bool,
-    /// What is done when one is violated.
+    /// The hook for a violated invariant.
     pub on_violation: ViolationHook,
-    /// Who sees the commands that the node applies.
+    /// The hook for the commands that the node applies.
     pub on_apply: Option<ApplyHook>,
 }
 
 impl CoordinatorConfig {
-    /// The defaults for a node.
+    /// Creates a node's configuration with default settings.
     #[must_use]
     pub fn new(raft: RaftConfig, listen: impl Into<String>, cluster_key: ClusterKey) -> Self {
         Self {

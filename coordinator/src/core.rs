@@ -1,4 +1,4 @@
-//! What every part of a coordinator needs.
+//! The state that all parts of a coordinator share.
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context};
 use holdfast_collection::StoreProvider;
@@ -18,15 +18,16 @@ use crate::job_ids::JobIds;
 use crate::leader_term::{CurrentTerm, LeaderTerm};
 use crate::replica::Replica;
 
-/// Heartbeats that fit into one lease: a worker may lose all but one of them.
+/// The number of heartbeats per lease duration. A worker may lose all but one of them.
 const HEARTBEATS_PER_LEASE: u32 = 4;
-/// The shortest time between two heartbeats.
+/// The minimum interval between heartbeats.
 const SHORTEST_HEARTBEAT: Duration = Duration::from_millis(50);
-/// The longest: whether a process lives is known after one, and a worker that says hello waits for that.
+/// The maximum interval between heartbeats. It takes one interval to learn whether a process is
+/// alive, and a connecting worker may have to wait for that.
 const LONGEST_HEARTBEAT: Duration = Duration::from_secs(2);
 
-/// For work on a collection that is as many calls as a layer has objects. Each call has its own deadline; this one only keeps a store that
-/// answers ever more slowly from holding an effect for ever.
+/// The timeout for collection work that makes one call per object of a layer. Each call has its own
+/// deadline. This one only stops an ever slower store from blocking an effect for ever.
 pub(crate) const MANY_CALLS_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The node's configuration, its environment, and its replica of the ledger.
@@ -53,25 +54,25 @@ impl fmt::Debug for Core {
 }
 
 impl Core {
-    /// How long a lease lasts without an acknowledged heartbeat.
+    /// Returns how long a lease lasts without an acknowledged heartbeat.
     pub(crate) fn lease_ttl(&self) -> Duration {
         self.replica
             .read(|ledger| ledger.settings().lease_ttl())
             .into()
     }
 
-    /// How often a worker is to send a heartbeat.
+    /// Returns the interval at which workers send heartbeats.
     pub(crate) fn heartbeat(&self) -> Duration {
         (self.lease_ttl() / HEARTBEATS_PER_LEASE).clamp(SHORTEST_HEARTBEAT, LONGEST_HEARTBEAT)
     }
 
-    /// How long after a worker was last heard nothing of it can still arrive anywhere: a worker that hears nothing stops itself
-    /// sooner.
+    /// Returns the time after a worker's last message beyond which none of its writes can still
+    /// arrive anywhere. A worker that gets no responses stops itself sooner.
     pub(crate) fn fence(&self) -> Duration {
         self.lease_ttl() + self.config.lease_margin
     }
 
-    /// Runs a call to a collection within its deadline; `what` names it in the error.
+    /// Runs a call to a collection within its deadline. `what` names the call in the error.
     pub(crate) async fn bounded<T>(
         &self,
         what: impl fmt::Display,
@@ -81,7 +82,7 @@ impl Core {
     }
 }
 
-/// The same within another limit.
+/// Runs a call to a collection within `limit`.
 pub(crate) async fn bounded_by<T>(
     limit: Duration,
     what: impl fmt::Display,
@@ -101,7 +102,8 @@ pub(crate) async fn bounded_by<T>(
     }
 }
 
-/// Stops an actor of a leader term when the term ends. Called in `started`: whoever starts it again after that finds the term over.
+/// Stops an actor when its leader term ends. Call it in `started`, so that a later restart also
+/// finds the term over.
 pub(crate) fn stop_when_over<A: Actor<Context = Context<A>>>(
     term: &Arc<LeaderTerm>,
     context: &mut Context<A>,

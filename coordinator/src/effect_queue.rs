@@ -7,9 +7,9 @@ use std::time::Duration;
 /// The shortest and the longest backoff of a failed effect.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BackoffRange {
-    /// After the first failure; doubled with each further one.
+    /// The backoff after the first failure. It doubles with each further one.
     pub(crate) first: Duration,
-    /// At the most.
+    /// The maximum backoff.
     pub(crate) most: Duration,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct EffectQueue<K> {
 }
 
 impl<K: Ord + Clone> EffectQueue<K> {
-    /// Nothing pending; at most `at_once` are run together.
+    /// Creates an empty queue that runs at most `at_once` effects concurrently.
     pub(crate) fn new(range: BackoffRange, at_once: usize) -> Self {
         Self {
             range,
@@ -42,7 +42,8 @@ impl<K: Ord + Clone> EffectQueue<K> {
         }
     }
 
-    /// Replaces all effects that are pending. Returns those that had failed and are pending no more; their failures are forgotten, unless they still run.
+    /// Replaces the pending effects. Returns those that had failed and are no longer pending. Their
+    /// failures are forgotten, unless they are still running.
     pub(crate) fn set_pending(&mut self, pending: BTreeSet<K>) -> Vec<K> {
         let backing_off = self.backing_off.keys();
         let over: Vec<K> = backing_off
@@ -56,12 +57,13 @@ impl<K: Ord + Clone> EffectQueue<K> {
         over
     }
 
-    /// Whether it is pending at present.
+    /// Returns whether an effect is currently pending.
     pub(crate) fn is_pending(&self, key: &K) -> bool {
         self.pending.contains(key)
     }
 
-    /// What to start now; it counts as running until [`EffectQueue::succeeded`] or [`EffectQueue::failed`].
+    /// Returns the effects to start now. Each counts as running until [`EffectQueue::succeeded`] or
+    /// [`EffectQueue::failed`].
     pub(crate) fn take_due(&mut self, now: Duration) -> Vec<K> {
         let room = self.at_once.saturating_sub(self.running.len());
         let due: Vec<K> = self
@@ -80,8 +82,9 @@ impl<K: Ord + Clone> EffectQueue<K> {
         due
     }
 
-    /// It is done; returns how often in a row it had failed before. It stays out of the way until the pending list is given anew: until then the old list
-    /// would start it again.
+    /// Records a success, and returns the number of consecutive failures before it. The effect
+    /// leaves the pending set until the set is replaced, because the stale set would start it
+    /// again.
     pub(crate) fn succeeded(&mut self, key: &K) -> u32 {
         self.running.remove(key);
         self.pending.remove(key);
@@ -89,7 +92,8 @@ impl<K: Ord + Clone> EffectQueue<K> {
         backoff.map_or(0, |backoff| backoff.failures)
     }
 
-    /// It was too early for it: again after the first backoff, however often.
+    /// Records that it was too early for an effect. It is retried after the first backoff, which
+    /// never grows.
     pub(crate) fn postponed(&mut self, key: &K, now: Duration) {
         self.running.remove(key);
         let backoff = EffectBackoff {
@@ -99,7 +103,7 @@ impl<K: Ord + Clone> EffectQueue<K> {
         self.backing_off.insert(key.clone(), backoff);
     }
 
-    /// It failed; returns how often in a row.
+    /// Records a failure, and returns the number of consecutive failures.
     pub(crate) fn failed(&mut self, key: &K, now: Duration) -> u32 {
         self.running.remove(key);
         let backoff = self
@@ -158,7 +162,7 @@ mod tests {
             now += expected * SECOND;
         }
         assert_eq!(queue.take_due(now), [1]);
-        // What it did shows in the state before it has ended.
+        // The effect's result appears in the state before the attempt has ended.
         assert_eq!(queue.set_pending([].into()), [1]);
         assert!(!queue.is_pending(&1));
         assert_eq!(queue.succeeded(&1), failures);

@@ -1,5 +1,6 @@
-//! The keys of encrypted chains: asked for when a request comes, sealed with the cluster key for the ledger, opened again for the leader's own
-//! work. What a user gave is forgotten with the request; only a schedule keeps it, sealed, for its runs to come.
+//! The keys of encrypted chains. They are obtained when a request arrives, encrypted with the
+//! cluster key for the ledger, and decrypted for the leader's own work. A user's secrets are
+//! discarded with the request. Only a schedule keeps them, encrypted, for its future runs.
 
 use bytes::Bytes;
 use holdfast_collection::CollectionStore;
@@ -14,10 +15,10 @@ use zeroize::Zeroizing;
 
 use crate::core::Core;
 
-/// What asking for keys may take, before the client gives up waiting.
+/// The timeout for obtaining keys. It expires before the client stops waiting.
 const ASKED_WITHIN: Duration = Duration::from_secs(45);
 
-/// The keys of a request.
+/// Parses the keys of a request.
 pub(crate) fn read_ring(given: Option<v1::EncryptionKeys>) -> Result<KeyRing, Fault> {
     let given = given.unwrap_or_default();
     let kms: Vec<Secret> = given.kms.into_iter().map(Secret::new).collect();
@@ -38,7 +39,8 @@ async fn in_time<T>(asking: impl Future<Output = Result<T, Fault>>) -> Result<T,
     }
 }
 
-/// The key of a new chain, for the ledger; `None` if it is not to be encrypted.
+/// Creates the key of a new chain, in the form for the ledger. Returns `None` if the chain is not
+/// to be encrypted.
 pub(crate) async fn new_chain(
     core: &Core,
     full: &str,
@@ -63,14 +65,14 @@ fn sealed(core: &Core, key: &DataKey) -> ChainKey {
     }
 }
 
-/// A collection as the layers of one chain are read from it, and the chain's key for the ledger.
+/// A collection handle that reads the layers of one chain, and the chain's key for the ledger.
 pub(crate) struct OpenChain {
     pub(crate) store: CollectionStore,
     pub(crate) key: Option<ChainKey>,
 }
 
-/// Opens the chain of a full. A key that is missing is an error, and one that is not needed is, too: whoever gives it believes that the chain is
-/// encrypted, and it is not.
+/// Opens the chain of a full. A missing key is an error. So is an unneeded key, because the user
+/// then wrongly believes that the chain is encrypted.
 pub(crate) async fn open_chain(
     core: &Core,
     store: &CollectionStore,
@@ -100,8 +102,9 @@ pub(crate) async fn open_chain(
     })
 }
 
-/// The data key of a chain that must be encrypted, with what is known of it, and a look at whether it is the chain's own: whoever can write into
-/// the collection could have put another key info object there.
+/// Returns the data key and key info of a chain that must be encrypted. Verifies that the key is
+/// the chain's own, because anyone who can write to the collection could have planted another key
+/// info object.
 pub(crate) async fn open_keys(
     core: &Core,
     store: &CollectionStore,
@@ -124,8 +127,8 @@ pub(crate) async fn open_keys(
     Ok((key, info))
 }
 
-/// The keys of a schedule, for the ledger; `None` if none were given. They are tried: what is wrong with them is told whoever makes the schedule,
-/// and not found by its first run.
+/// Returns a schedule's keys in the form for the ledger, or `None` if none were given. Tests the
+/// keys, so that errors are reported when the schedule is created and not at its first run.
 pub(crate) async fn for_schedule(
     core: &Core,
     given: Option<v1::EncryptionKeys>,
@@ -138,7 +141,7 @@ pub(crate) async fn for_schedule(
     }
     let full = full_subdir(core.env.clock.now());
     let (_, info) = in_time(core.keys.create(&full, &ring)).await?;
-    // A KMS may let a role wrap, and not unwrap: then no incremental could follow.
+    // A KMS may allow a role to wrap but not unwrap, and then no incremental could follow.
     if !ring.has_passphrase() {
         in_time(core.keys.open(&info, &ring)).await?;
     }
@@ -149,14 +152,14 @@ pub(crate) async fn for_schedule(
     }))
 }
 
-/// The keys of a schedule, as they were given.
+/// Decrypts a schedule's keys to the form in which they were given.
 pub(crate) fn of_schedule(
     cluster_key: &ClusterKey,
     keys: &ScheduleKeys,
 ) -> Result<v1::EncryptionKeys, Fault> {
     let bytes = cluster_key.open_schedule_keys(&keys.sealed)?;
     v1::EncryptionKeys::decode(bytes.as_slice()).map_err(|_| {
-        // What is wrong with the bytes is not said: they are secret.
+        // Omit the decoding error, because the bytes are secret.
         Fault::new(
             ErrorCode::Corrupted,
             "the keys of a schedule are not readable",
@@ -165,7 +168,7 @@ pub(crate) fn of_schedule(
     })
 }
 
-/// How the objects of a job's chain are framed.
+/// Returns the envelope for the objects of a job's chain.
 pub(crate) fn envelope(
     cluster_key: &ClusterKey,
     key: Option<&ChainKey>,
@@ -177,8 +180,8 @@ pub(crate) fn envelope(
     DataKey::from_slice(&secret).map(Envelope::Sealed)
 }
 
-/// Writes what is to be known of a new chain's keys, with the claim and before anything else: an object that nothing could open must not come to
-/// be.
+/// Writes a new chain's key info, with the claim and before any other object, so that no
+/// undecryptable object can exist.
 pub(crate) async fn note_keys(
     store: &CollectionStore,
     path: &LayerPath,

@@ -1,4 +1,4 @@
-//! A lease as its worker is told of it.
+//! Builds the message that grants a lease to its worker.
 
 use holdfast_ledger::{Ledger, Setting, TaskKind, TaskView};
 use holdfast_node::ClusterKey;
@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use crate::spec_cache::SpecCache;
 
-/// The message that grants a leased task. `None` if the ledger no longer knows the job or its cluster, or if secrets do not open.
+/// Builds the message that grants a leased task. Returns `None` if the ledger no longer has the job
+/// or its cluster, or if secrets cannot be decrypted.
 pub(crate) fn task_grant(
     ledger: &Ledger,
     specs: &SpecCache,
@@ -44,7 +45,7 @@ pub(crate) fn task_grant(
             end: sealed_to_wire(end),
             frontier: sealed_to_wire(frontier),
             relation_record: match job.spec().as_ref() {
-                // A verification numbers layers, which the specification lists.
+                // A verification's spans refer to layers, which the specification lists.
                 JobSpec::Verify(_) | JobSpec::CheckFiles(_) | JobSpec::Expire(_) => None,
                 JobSpec::Backup(_) | JobSpec::Restore(_) => job.relation_of_task(task.id),
             }
@@ -62,7 +63,8 @@ pub(crate) fn task_grant(
         }),
         TaskKind::Finish => {
             let relations = match job.spec().as_ref() {
-                // A source whose history is a log reads them in the layers. A message has no room for all that a large database has.
+                // A log-based source reads the relations from the layers. Those of a large database
+                // would not fit into a message.
                 JobSpec::Restore(spec) if spec.kind.is_logged() => Arc::default(),
                 _ => job.relations(member),
             };

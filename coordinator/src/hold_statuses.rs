@@ -1,4 +1,5 @@
-//! The status of holds, as workers last reported it. Volatile: a new leader asks again.
+//! The status of holds, as workers last reported it. It is volatile, and a new leader queries it
+//! again.
 
 use holdfast_proto::v1;
 use holdfast_types::{HoldId, MemberName, SourceName};
@@ -9,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[derive(Debug, Default)]
 struct MemberHoldStatus {
     statuses: Vec<v1::HoldStanding>,
-    /// How often in a row nothing of the hold was there.
+    /// The number of consecutive checks that did not find the hold.
     misses: u32,
 }
 
@@ -30,7 +31,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl HoldStatuses {
-    /// A worker has looked. Returns how often in a row, this time included, the hold was expected on the member and not found.
+    /// Records a worker's check. Returns the number of consecutive checks, including this one, that
+    /// expected the hold on the member and did not find it.
     pub(crate) fn note(
         &self,
         hold: HoldId,
@@ -58,14 +60,14 @@ impl HoldStatuses {
         lock(&self.holds).retain(|hold, _| holds.contains(hold));
     }
 
-    /// How a hold stands, member by member.
+    /// Returns a hold's status on each member.
     pub(crate) fn of(&self, hold: HoldId) -> Vec<v1::HoldStanding> {
         let all = lock(&self.holds);
         let members = all.get(&hold).into_iter().flat_map(BTreeMap::values);
         members.flat_map(|it| &it.statuses).cloned().collect()
     }
 
-    /// The members on which the last check missed a hold.
+    /// Returns the members on which the last check did not find a hold.
     pub(crate) fn missing_on(&self, hold: HoldId) -> Vec<String> {
         let all = lock(&self.holds);
         let members = all.get(&hold).into_iter().flatten();
@@ -73,7 +75,7 @@ impl HoldStatuses {
         missing.map(|(member, _)| member.to_string()).collect()
     }
 
-    /// A worker has seen slots on a member that belong to no hold of this cluster.
+    /// Records a member's slots that belong to no hold of this cluster.
     pub(crate) fn note_foreign(
         &self,
         (source, member): (SourceName, MemberName),
@@ -95,7 +97,7 @@ impl HoldStatuses {
         lock(&self.foreign).retain(|member, _| members.contains(member));
     }
 
-    /// Slots that belong to no hold of this cluster.
+    /// Returns the slots that belong to no hold of this cluster.
     pub(crate) fn foreign(&self) -> Vec<v1::ForeignSlot> {
         lock(&self.foreign).values().flatten().cloned().collect()
     }

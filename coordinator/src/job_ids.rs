@@ -1,19 +1,20 @@
-//! New ids for jobs and holds: they grow with time and never repeat.
+//! Generates ids for jobs and holds. They increase with time and never repeat.
 
 use holdfast_types::{JobId, NodeId, Timestamp};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Low bits that count within one millisecond of one node.
+/// The number of low bits that count within one millisecond of one node.
 const COUNTER_BITS: u32 = 12;
-/// Bits of the node's id.
+/// The number of bits for the node's id.
 const NODE_BITS: u32 = 8;
-/// All bits below the time.
+/// The number of bits below the time.
 const LOW_BITS: u32 = COUNTER_BITS + NODE_BITS;
 
-/// Makes ids of one node: milliseconds, then the node, then a counter.
+/// Generates one node's ids from the milliseconds, the node and a counter, in that order.
 ///
-/// They stay unique if the clock stands still or goes back, because the next id is always above the last one in time or counter. Over a restart
-/// they rely on the clock; the ledger refuses an id that it has seen, and the caller draws another.
+/// Ids stay unique if the clock stops or goes back, because each exceeds the previous one in time
+/// or counter. Across a restart they rely on the clock. The ledger refuses a duplicate id, and the
+/// caller then generates another.
 #[derive(Debug)]
 pub(crate) struct JobIds {
     node: u64,
@@ -29,7 +30,7 @@ impl JobIds {
         }
     }
 
-    /// The next id.
+    /// Returns the next id.
     pub(crate) fn next(&self, now: Timestamp) -> JobId {
         let floor = now.as_millis() << COUNTER_BITS;
         let step = |last: u64| floor.max(last + 1);

@@ -1,6 +1,7 @@
-//! What becomes of jobs, as lines in the leader's log: how each ended, and when one pauses, stands still and goes on.
+//! Logs the progress of jobs on the leader: how each one ended, and when one pauses, stalls or
+//! continues.
 //!
-//! That a job was submitted is told where it was ([`crate::change_log`]).
+//! A job's submission is logged on the node that received it ([`crate::change_log`]).
 
 use holdfast_ledger::{Job, Ledger};
 use holdfast_types::{ByteCount, Fault, JobId, JobKind, JobState, Millis, SourceName, Timestamp};
@@ -11,9 +12,10 @@ use crate::api::{ViewContext, standstill};
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 
-/// A new leader also tells of jobs that ended so recently: the leader before may have died before it did.
+/// A new leader also logs the jobs that ended within this time, because the previous leader may
+/// have died before logging them.
 const RECENT: Millis = Millis(5_000);
-/// A job that stands still for less than this is no news.
+/// The minimum duration of a stall that is logged.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A job that has not ended.
@@ -91,7 +93,8 @@ impl JobLog {
         Self::default()
     }
 
-    /// Tells of jobs that have ended or paused since the last look. A job is pending until the leader has seen it, so none is missed.
+    /// Logs the jobs that have ended or paused since the last call. A job stays pending until the
+    /// leader has seen it, so none is missed.
     pub(crate) fn look(&mut self, core: &Core) {
         let (mut ended, mut paused) = (Vec::new(), Vec::new());
         core.replica.read(|ledger| {
@@ -125,9 +128,10 @@ impl JobLog {
         ended.iter().for_each(JobEnd::tell);
     }
 
-    /// Tells of jobs that stand still, and of those that go on again. What fails and is tried again is summed up in these two lines.
+    /// Logs the jobs that have stalled, and those that continue again. These two lines summarise
+    /// all failures and retries in between.
     pub(crate) fn look_at_standstills(&mut self, core: &Core, term: &LeaderTerm) {
-        // Without room on the leader's disk no job goes on, and that has lines of its own.
+        // No job makes progress while the leader's disk is full, and that is logged separately.
         if core.replica.cramped().is_some() {
             return;
         }

@@ -1,6 +1,7 @@
 //! The state that belongs to one leader term, and ends with it.
 //!
-//! Everything here is volatile: a new leader computes it again from the ledger, and from the workers that come to it.
+//! All of it is volatile. A new leader rebuilds it from the ledger and from the workers that
+//! connect.
 
 use holdfast_ledger::Ledger;
 use holdfast_proto::{CheckReport, HoldAnswer, v1};
@@ -20,13 +21,13 @@ use crate::sessions::Sessions;
 use crate::spec_cache::SpecCache;
 use crate::worker_backoffs::WorkerBackoffs;
 
-/// A worker's answer to a request to end a hold.
+/// A worker's response to a request to release a hold.
 pub(crate) type HoldOutcome = Result<(), holdfast_types::Fault>;
 
-/// A worker's answer to how a member would be backed up, or how a hold on it stands.
+/// A worker's response to a check of a member or of a hold on it.
 pub(crate) type CheckOutcome = Result<CheckReport, holdfast_types::Fault>;
 
-/// A worker's answer to how a store serves it.
+/// A worker's response to a store check.
 pub(crate) type StoreCheckOutcome = Result<v1::StoreCheckDone, holdfast_types::Fault>;
 
 /// Identifies a request to a worker: the hold, the member, and the position to advance to.
@@ -37,7 +38,8 @@ type HoldRequestKey = (HoldId, MemberName, Option<Position>);
 pub(crate) struct LeaderTerm {
     /// The raft term.
     pub(crate) number: u64,
-    /// When it began, on the monotonic clock: workers that were not heard since are given a whole lease from here.
+    /// The start of the term on the monotonic clock. A worker that has been silent since then gets
+    /// a full lease duration from this time.
     pub(crate) began: Duration,
     /// The workers' streams.
     pub(crate) sessions: Sessions,
@@ -47,13 +49,13 @@ pub(crate) struct LeaderTerm {
     pub(crate) specs: SpecCache,
     /// Cancelled when the term ends.
     pub(crate) over: CancellationToken,
-    /// Members that workers look at.
+    /// The outstanding member checks.
     pub(crate) checks: Questions<CheckOutcome>,
-    /// Stores that workers try out.
+    /// The outstanding store checks.
     pub(crate) store_checks: Questions<StoreCheckOutcome>,
-    /// How holds stand.
+    /// The status of holds.
     pub(crate) hold_statuses: HoldStatuses,
-    /// Workers that others should stand in for.
+    /// The workers in backoff, whose tasks should go to others.
     pub(crate) worker_backoffs: WorkerBackoffs,
     cluster_keys: Mutex<Option<v1::ClusterKeys>>,
     holds: Mutex<BTreeMap<HoldRequestKey, oneshot::Sender<HoldOutcome>>>,
@@ -88,7 +90,7 @@ impl LeaderTerm {
         *lock(&self.cluster_keys) = Some(report);
     }
 
-    /// The best connected worker for a member.
+    /// Returns the best connected worker for a member.
     pub(crate) fn nearest(
         &self,
         ledger: &Ledger,
@@ -106,7 +108,8 @@ impl LeaderTerm {
             .map(|worker| (worker.id.clone(), worker.incarnation))
     }
 
-    /// Waits for a worker's word on a hold. A second wait for the same replaces the first.
+    /// Registers a wait for a worker's response about a hold. A second wait for the same request
+    /// replaces the first.
     pub(crate) fn await_hold(
         &self,
         hold: HoldId,
@@ -118,16 +121,18 @@ impl LeaderTerm {
         receiver
     }
 
-    /// A worker's word on a hold has come.
+    /// Delivers a worker's response about a hold.
     pub(crate) fn answer_hold(&self, answer: HoldAnswer) {
         let question = (answer.hold, answer.member, answer.advance_to);
         if let Some(waiting) = lock(&self.holds).remove(&question) {
-            // Nobody waits any more: the effect is tried again, and to end or move a hold twice changes nothing.
+            // If the waiter is gone, the effect is retried. Releasing or advancing a hold is
+            // idempotent.
             let _ = waiting.send(answer.outcome);
         }
     }
 
-    /// Marks a layer as being committed by this leader, for as long as the guard lives; `None` if it is already.
+    /// Marks a layer as being committed by this leader until the guard is dropped. Returns `None`
+    /// if it is already marked.
     pub(crate) fn commit_guard(self: &Arc<Self>, job: JobId) -> Option<CommitGuard> {
         lock(&self.committing).insert(job).then(|| CommitGuard {
             term: Arc::clone(self),
@@ -140,7 +145,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// While it lives, the layer of a job is being committed or swept, but not both.
+/// A guard that ensures that a job's layer is not committed and swept at the same time.
 #[derive(Debug)]
 pub(crate) struct CommitGuard {
     term: Arc<LeaderTerm>,
@@ -165,7 +170,7 @@ pub(crate) struct TermHandle {
 pub(crate) struct CurrentTerm(RwLock<Option<TermHandle>>);
 
 impl CurrentTerm {
-    /// The current term, if this node leads and has started it.
+    /// Returns the current term, if this node leads and has started it.
     pub(crate) fn present(&self) -> Option<TermHandle> {
         self.0
             .read()

@@ -1,20 +1,22 @@
-//! A Holdfast coordinator: takes requests, keeps the ledger with the other coordinators, and, while it leads, has workers do what the
-//! ledger has pending.
+//! A Holdfast coordinator accepts requests and replicates the ledger with the other coordinators.
+//! While it leads, it has workers perform the ledger's pending work.
 //!
 //! # Purpose
-//! [`Coordinator`] is the [`holdfast_client::ControlApi`] of one node, in process and over gRPC; [`Coordinator::start`] runs a
-//! whole node on one port.
+//! [`Coordinator`] is one node's [`holdfast_client::ControlApi`], in process and over gRPC.
+//! [`Coordinator::start`] runs a whole node on one port.
 //!
 //! # Invariants
-//! Everything that matters is in the ledger or in a collection. What is kept here besides (sessions, rates, what fails at present) belongs to
-//! one leader term and is computed again by the next leader. A worker is answered only while a quorum confirms the leader.
+//! All essential state is in the ledger or in a collection. Other state (sessions, rates, current
+//! failures) belongs to one leader term, and the next leader rebuilds it. A worker gets responses
+//! only while a quorum confirms the leader.
 //!
 //! # Concurrency
-//! Actors on one thread ([`Coordinator::start`] must run in a tokio `LocalSet`); services and sessions on whatever runtime that is.
-//! Locks are held for look-ups and never across an await.
+//! Actors run on one thread, so [`Coordinator::start`] must run in a tokio `LocalSet`. Services and
+//! sessions run on the surrounding runtime. Locks are held only for look-ups, and never across an
+//! await.
 //!
 //! # Crash consistency
-//! Effects are recomputed from the state and idempotent: a leader may die anywhere.
+//! Effects are idempotent and recomputed from the state, so a leader may die at any point.
 
 #![warn(missing_debug_implementations)]
 

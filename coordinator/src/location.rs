@@ -1,7 +1,9 @@
-//! From the URIs of a request to the stores of a collection, and what the ledger keeps of them.
+//! Resolves the URIs of a request to the stores of a collection, and to the form that the ledger
+//! stores.
 //!
-//! The ledger has addresses in clear, and everything else sealed. What a user wrote is sealed as it was written, so that a connection that is
-//! altered later renews the secrets of jobs that run.
+//! The ledger stores addresses in clear text, and everything else encrypted. A user's URIs are
+//! encrypted as written, so that altering a connection later also renews the secrets of running
+//! jobs.
 
 use holdfast_collection::{CollectionStore, CollectionUri, Location, Reference};
 use holdfast_ledger::Ledger;
@@ -12,11 +14,12 @@ use std::fmt;
 
 use crate::core::Core;
 
-/// The stores of a collection, as a request names them. It prints as the address of the default store.
+/// The stores of a collection, as a request names them. It prints as the address of the default
+/// store.
 #[derive(Debug, Clone)]
 pub(crate) struct Collection {
     location: Location,
-    /// What was written for each store; empty if nothing of it need be kept.
+    /// The URI of each store as it was written, or `None` if nothing needs to be stored.
     sealed: Option<String>,
     connections: Vec<ConnectionName>,
 }
@@ -28,18 +31,19 @@ impl fmt::Display for Collection {
 }
 
 impl Collection {
-    /// Stores to write to.
+    /// Resolves the stores to write to.
     pub(crate) fn to_write(core: &Core, first: &str, more: &[String]) -> Result<Self, Fault> {
         Self::read(core, first, more, Location::to_write)
     }
 
-    /// Stores to read from, the default one first.
+    /// Resolves the stores to read from, the default one first.
     pub(crate) fn to_read(core: &Core, first: &str, more: &[String]) -> Result<Self, Fault> {
         Self::read(core, first, more, Location::to_read)
     }
 
-    /// Stores to restore from or to look at, the default one first. One that is named by nothing but its address is reached as a schedule or a job reaches
-    /// it: people are shown addresses without credentials, and give them back.
+    /// Resolves the stores to restore from or inspect, the default one first. A bare address takes
+    /// its credentials from a schedule or job that uses it, because users are shown addresses
+    /// without credentials and pass them back.
     pub(crate) fn to_restore(core: &Core, first: &str, more: &[String]) -> Result<Self, Fault> {
         let key = &core.config.cluster_key;
         let complete = |text: &str| core.replica.read(|ledger| as_known(ledger, key, text));
@@ -87,7 +91,7 @@ impl Collection {
         })
     }
 
-    /// A store that needs no secrets.
+    /// Creates a collection of one store that needs no secrets.
     #[cfg(test)]
     pub(crate) fn plain(text: &str) -> Self {
         let uri: CollectionUri = text.parse().expect("a URI");
@@ -98,12 +102,12 @@ impl Collection {
         }
     }
 
-    /// All stores.
+    /// Returns all stores.
     pub(crate) fn location(&self) -> &Location {
         &self.location
     }
 
-    /// What the ledger keeps of it, besides its address.
+    /// Returns the data that the ledger stores in addition to the address.
     pub(crate) fn access(&self, key: &ClusterKey) -> CollectionAccess {
         let address = self.to_string();
         CollectionAccess {
@@ -114,7 +118,7 @@ impl Collection {
     }
 }
 
-/// The store that a reference means now.
+/// Returns the store that a reference currently resolves to.
 fn resolve(
     ledger: &Ledger,
     key: &ClusterKey,
@@ -136,7 +140,8 @@ fn resolve(
     external.resolve(&opened)
 }
 
-/// The URIs of a collection as they were written, that of the default store first: what it takes to ask for it again.
+/// Returns a collection's URIs as they were written, the default store first, for use in a new
+/// request.
 pub(crate) fn written(
     key: &ClusterKey,
     address: &str,
@@ -156,7 +161,8 @@ pub(crate) fn written(
     }
 }
 
-/// A store with all that it takes to reach it, as a schedule or a job has it, if the text is nothing but its address; otherwise the text.
+/// Expands a bare address to the full URI that a schedule or job uses for it. Returns any other
+/// text unchanged.
 fn as_known(ledger: &Ledger, key: &ClusterKey, text: &str) -> String {
     let address = match text.parse::<Reference>() {
         Ok(Reference::Store(uri)) if uri.scheme().is_cloud() && uri.is_address() => uri.to_string(),
@@ -190,7 +196,8 @@ fn as_known(ledger: &Ledger, key: &ClusterKey, text: &str) -> String {
     text.to_owned()
 }
 
-/// The stores of a collection as people are shown them, the default one first: a connection as it was given, any other store by its address.
+/// Returns a collection's stores for display, the default one first. A connection appears as it was
+/// given, and any other store as its address.
 pub(crate) fn shown(
     key: &ClusterKey,
     address: &str,
@@ -214,7 +221,7 @@ pub(crate) fn shown(
     (place(&first, address), others.collect())
 }
 
-/// The stores of a job's collection, as they are reached now.
+/// Returns the stores of a job's collection, with their current access data.
 fn location_of(
     ledger: &Ledger,
     key: &ClusterKey,
@@ -233,7 +240,8 @@ fn location_of(
     Location::of_exposed(&lines.join("\n"))
 }
 
-/// A specification as a worker gets it: with connections resolved, for a worker knows none, and members as they are reached now.
+/// Prepares a specification for a worker. Resolves external connections, which workers do not know,
+/// and fills in the members' current access data.
 pub(crate) fn for_worker(
     ledger: &Ledger,
     key: &ClusterKey,
@@ -244,7 +252,7 @@ pub(crate) fn for_worker(
     for member in resolved.members_mut() {
         let mut registered = source.into_iter().flat_map(|source| &source.members);
         if let Some(now) = registered.find(|now| now.name == member.name) {
-            // Where it is decides on the stores of the job, and stays.
+            // Keep the member's locality, because it determines the job's stores.
             member.address.clone_from(&now.address);
             member.secret.clone_from(&now.secret);
             member.limits = now.limits;
@@ -262,7 +270,7 @@ pub(crate) fn for_worker(
 }
 
 impl Core {
-    /// Opens the collection of a job, to write to it.
+    /// Opens a job's collection for writing.
     pub(crate) async fn open_collection(
         &self,
         address: &str,

@@ -1,5 +1,6 @@
-//! A layer's manifest and the parts of its file list, as pure functions of the ledger (and of the cluster key, which opens the
-//! bounds): two leaders that commit one layer write the same bytes.
+//! Builds a layer's manifest and the parts of its file list. They are pure functions of the ledger
+//! and of the cluster key, which decrypts the bounds. Two leaders that commit one layer therefore
+//! write the same bytes.
 
 use bytes::Bytes;
 use holdfast_format::{
@@ -19,7 +20,7 @@ use std::collections::BTreeSet;
 pub(crate) struct PreparedPart {
     /// Its bytes.
     pub(crate) chunks: Vec<Bytes>,
-    /// What they amount to.
+    /// The summary of those bytes.
     pub(crate) summary: PartSummary,
 }
 
@@ -61,8 +62,9 @@ pub(crate) fn write_part(
     Ok(PreparedPart { chunks, summary })
 }
 
-/// The manifest of a backup whose parts are all durable. `parent` is that of the layer that it continues; only members that have counts of
-/// their own need it ([`needs_parent`]).
+/// Builds the manifest of a backup whose parts are all durable. `parent` is the manifest of the
+/// layer that it continues. It is needed only if members have their own position counters
+/// ([`needs_parent`]).
 pub(crate) fn manifest_of(
     cluster: ClusterId,
     job: &Job,
@@ -99,7 +101,7 @@ pub(crate) fn manifest_of(
                 let before = parent.and_then(|parent| member_of(parent, name));
                 let upto = match job.settled(index) {
                     Some(settled) => settled.position,
-                    // It had nothing of what is backed up.
+                    // The member had none of the backed-up data.
                     None if spec.kind.is_logged() => start.unwrap_or(Lsn::ZERO.into()),
                     None => end.into(),
                 };
@@ -138,7 +140,8 @@ pub(crate) fn manifest_of(
     }
 }
 
-/// The error for a layer that would hold nothing of what was asked for, because none of it could be read.
+/// Returns an error if a layer would contain none of the requested data, because none of it could
+/// be read.
 pub(crate) fn nothing_held(manifest: &Manifest) -> Option<Fault> {
     let is_of_tables = matches!(manifest.target, Target::Tables(_));
     let members = || manifest.members.iter();
@@ -152,13 +155,14 @@ pub(crate) fn nothing_held(manifest: &Manifest) -> Option<Fault> {
     Some(Fault::new(ErrorCode::FailedPrecondition, message))
 }
 
-/// Whether the parent's manifest says where the members of a layer start: by their own count, which no clock tells.
+/// Returns the parent layer if its manifest is needed to find where the members start. This applies
+/// to members with their own position counters, which no clock determines.
 pub(crate) fn needs_parent(spec: &BackupSpec) -> Option<&ParentLayer> {
     let own_count = spec.kind.position_kind() != PositionKind::Hlc;
     spec.parent.as_ref().filter(|_| own_count)
 }
 
-/// Where a member's part of an incremental starts.
+/// Returns the start of a member's part of an incremental.
 fn member_start(
     spec: &BackupSpec,
     parent: Option<&Manifest>,
@@ -174,8 +178,9 @@ fn member_of<'a>(manifest: &'a Manifest, name: &MemberName) -> Option<&'a Manife
     manifest.members.iter().find(|member| member.name == *name)
 }
 
-/// A member's relations, sorted by id. One that was created since the layer's start is held from its beginning. Where the databases of a
-/// member end one after another, positions do not tell: then it is one that the layer `before` does not hold.
+/// Returns a member's relations, sorted by id. A relation created since the layer's start is
+/// included from its beginning. If a member's databases end at different positions, positions
+/// cannot decide this, and a relation is new if the layer `before` lacks it.
 fn held(
     kind: SourceKind,
     start: Option<Position>,
@@ -201,7 +206,7 @@ fn held(
     held
 }
 
-/// Databases that the layer holds whole.
+/// Returns the databases that the layer contains completely.
 fn complete<'a>(
     target: &Target,
     relations: impl Iterator<Item = &'a Relation>,
@@ -222,11 +227,12 @@ mod tests {
     use super::*;
     use holdfast_types::{Hlc, JobId, LayerPath, MissingObjects, RelationId, TableName};
 
-    /// What a database lacks: nothing, or itself.
+    /// The missing parts of a database: nothing, or the whole database.
     const NOTHING: &[(&str, &str)] = &[];
     const ITSELF: &[(&str, &str)] = &[("", "its files are damaged")];
 
-    /// A layer of `shop` and `bank`, each with what it lacks, and of one table of `shop` if that is held.
+    /// Builds a layer of `shop` and `bank` with their missing parts, and optionally one table of
+    /// `shop`.
     fn layer(target: Target, missing: [&[(&str, &str)]; 2], has_table: bool) -> Manifest {
         let place = Position::Lsn(Lsn::at(5));
         let held = |id: u64, name: TableName, missing: &[(&str, &str)]| {

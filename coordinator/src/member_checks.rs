@@ -10,16 +10,18 @@ use crate::asking::ask_member;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 
-/// Members that are looked at at once: no more than one worker takes on.
+/// The maximum number of members that are checked at once. It does not exceed one worker's limit.
 const AT_ONCE: usize = 8;
 
-/// For all members of a request. Longer than a worker takes for one, shorter than a client waits.
+/// The timeout for all members of a request. It is longer than a worker's for one member, and
+/// shorter than the client's.
 const ALL_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// Bytes of reports in one answer: a message holds them, and what is around them.
+/// The maximum bytes of reports in one response. They must fit into a message along with its other
+/// fields.
 const REPORT_BYTES: usize = 12 << 20;
 
-/// Asks all members at once, as far as that goes: an answer for each, in their order.
+/// Queries all members with bounded concurrency, and returns one result for each, in order.
 pub(crate) async fn look_at_all(
     core: &Core,
     term: &LeaderTerm,
@@ -101,7 +103,8 @@ fn view(
     }
 }
 
-/// One whose turn did not come, or whose worker did not answer in time.
+/// Builds the result for a member that was not reached in time, or whose worker did not respond in
+/// time.
 fn unasked(member: &MemberRecord) -> v1::CheckedMember {
     let fault = Fault::new(
         ErrorCode::DeadlineExceeded,
@@ -115,7 +118,7 @@ fn unasked(member: &MemberRecord) -> v1::CheckedMember {
     view(member, String::new(), Err(fault))
 }
 
-/// The same, but without its report if that does not fit into the message any more.
+/// Replaces a member's report with an error if it no longer fits into the message.
 fn shortened(checked: v1::CheckedMember, room: &mut usize) -> v1::CheckedMember {
     match room.checked_sub(checked.report.len()) {
         Some(rest) => {

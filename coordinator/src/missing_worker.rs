@@ -1,15 +1,17 @@
-//! The end of a worker process, as the ledger notes it.
+//! Records the end of a worker process in the ledger.
 
 use holdfast_ledger::{Action, Ledger};
 use holdfast_types::{Fault, Incarnation, WorkerId};
 
 use crate::core::Core;
 
-/// Missing workers that are listed at most: where every process has a name of its own, they would become ever more.
+/// The maximum number of missing workers that are listed. The list would otherwise grow without
+/// bound if every process has a new name.
 const MOST_MISSING: usize = 200;
 
-/// Ends the leases of a process, and keeps its worker listed as missing until it is back or somebody removes it. Returns whether the process was
-/// registered: nothing changes if another one has the worker's name. `clean`: it said goodbye, so that nothing was in flight.
+/// Ends a process's leases, and lists its worker as missing until it returns or is removed. Returns
+/// whether the process was registered. Nothing changes if another process has the worker's name.
+/// `clean` means that it said goodbye, so nothing was in flight.
 pub(crate) async fn note_missing(
     core: &Core,
     worker: &WorkerId,
@@ -41,7 +43,7 @@ pub(crate) async fn note_missing(
     Ok(true)
 }
 
-/// Takes a worker off the list if it is missing.
+/// Returns the action that removes a worker from the list if it is missing.
 pub(crate) fn removal(worker: WorkerId) -> Action {
     Action::ExpireWorker {
         worker,
@@ -50,7 +52,7 @@ pub(crate) fn removal(worker: WorkerId) -> Action {
     }
 }
 
-/// The worker that is missing for the longest time, if there is no room for another one.
+/// Returns the worker that has been missing longest, if the list is full.
 fn surplus(ledger: &Ledger) -> Option<WorkerId> {
     let missing = || {
         let workers = ledger.workers();

@@ -1,22 +1,22 @@
-//! What the leader knows of jobs beyond the ledger: how fast they go, and what keeps failing. Volatile: a new leader starts with
-//! a blank page.
+//! The leader's information on jobs beyond the ledger: their rates and recurring failures. It is
+//! volatile, and a new leader starts without any.
 
 use holdfast_types::{Fault, JobId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Over how long a rate is taken.
+/// The window over which a rate is computed.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
-/// The shortest stretch that a rate is computed from: anything shorter is noise.
+/// The minimum period for computing a rate. Anything shorter is noise.
 const SHORTEST_STRETCH: Duration = Duration::from_millis(500);
-/// Samples kept per job: the window at four samples a second, with room.
+/// The maximum number of samples per job: the window at four samples per second, plus a margin.
 const MAX_SAMPLES: usize = 64;
 
-/// How far a job was at some time.
+/// A job's progress at one time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sample {
-    /// On the monotonic clock.
+    /// The time on the monotonic clock.
     pub(crate) at: Duration,
     /// Bytes read.
     pub(crate) bytes: u64,
@@ -24,23 +24,23 @@ pub(crate) struct Sample {
     pub(crate) weight: u64,
 }
 
-/// How fast a job goes.
+/// A job's rate of progress.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(crate) struct Rate {
-    /// Bytes a second.
+    /// Bytes per second.
     pub(crate) bytes: f64,
-    /// Weight a second.
+    /// Weight per second.
     pub(crate) weight: f64,
 }
 
 #[derive(Debug, Default)]
 struct JobNotes {
     samples: VecDeque<Sample>,
-    /// Effects that fail at present, by name: since when, and with what.
+    /// The currently failing effects by name, each with its first failure time and latest error.
     errors: BTreeMap<&'static str, (Timestamp, Fault)>,
 }
 
-/// All notes.
+/// The notes of all jobs.
 #[derive(Debug, Default)]
 pub(crate) struct Notes(Mutex<BTreeMap<JobId, JobNotes>>);
 
@@ -63,12 +63,13 @@ impl Notes {
         }
     }
 
-    /// Forgets every job that is not in the list: they no longer move.
+    /// Forgets every job that is not in the list, because it no longer makes progress.
     pub(crate) fn retain(&self, jobs: &BTreeSet<JobId>) {
         self.lock().retain(|job, _| jobs.contains(job));
     }
 
-    /// How fast a job went over the last while; zero if it did not move, or if too little is known.
+    /// Returns a job's recent rate. It is zero if the job made no progress, or there are too few
+    /// samples.
     pub(crate) fn rate(&self, job: JobId, now: Duration) -> Rate {
         let notes = self.lock();
         let Some(samples) = notes.get(&job).map(|notes| &notes.samples) else {
@@ -89,7 +90,7 @@ impl Notes {
         }
     }
 
-    /// An effect of a job failed and will be tried again.
+    /// Records that an effect of a job failed and will be retried.
     pub(crate) fn record_error(
         &self,
         job: JobId,
@@ -103,14 +104,14 @@ impl Notes {
         errors.insert(effect, (since, fault));
     }
 
-    /// An effect of a job works again.
+    /// Records that an effect of a job has recovered.
     pub(crate) fn settled(&self, job: JobId, effect: &'static str) {
         if let Some(notes) = self.lock().get_mut(&job) {
             notes.errors.remove(effect);
         }
     }
 
-    /// What keeps failing for a job, and since when.
+    /// Returns a job's recurring errors, each with the time at which it began.
     pub(crate) fn errors(&self, job: JobId) -> Vec<(Timestamp, Fault)> {
         let notes = self.lock();
         let Some(notes) = notes.get(&job) else {

@@ -1,4 +1,4 @@
-//! Questions to workers, and who waits for the answers.
+//! Matches workers' responses to outstanding requests.
 
 use holdfast_types::WorkerId;
 use std::collections::BTreeMap;
@@ -12,7 +12,8 @@ struct QuestionTable<A> {
     waiting: BTreeMap<u64, (WorkerId, oneshot::Sender<A>)>,
 }
 
-/// Questions that wait for an answer of type `A`. As many wait as there are requests that ask; one that is given up is forgotten.
+/// The questions that wait for an answer of type `A`. There is one per requester, and an abandoned
+/// one is forgotten.
 #[derive(Debug)]
 pub(crate) struct Questions<A>(Mutex<QuestionTable<A>>);
 
@@ -30,7 +31,7 @@ impl<A> Questions<A> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A new question to a worker.
+    /// Registers a new question to a worker.
     pub(crate) fn ask(&self, worker: &WorkerId) -> Question<'_, A> {
         let (sender, answer) = oneshot::channel();
         let mut state = self.lock();
@@ -45,7 +46,8 @@ impl<A> Questions<A> {
         }
     }
 
-    /// A worker has answered. Nobody may wait any more; and only who was asked is heard.
+    /// Delivers a worker's answer. It is ignored if the requester is gone, or if a different worker
+    /// was asked.
     pub(crate) fn answer(&self, worker: &WorkerId, id: u64, answer: A) {
         let mut state = self.lock();
         let is_asked = state
@@ -53,19 +55,19 @@ impl<A> Questions<A> {
             .get(&id)
             .is_some_and(|(asked, _)| asked == worker);
         if is_asked && let Some((_, waiting)) = state.waiting.remove(&id) {
-            // Given up just now.
+            // The requester has just given up.
             let _ = waiting.send(answer);
         }
     }
 }
 
-/// A question that was asked. It is forgotten when this is dropped.
+/// An outstanding question. It is forgotten when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Question<'a, A> {
     questions: &'a Questions<A>,
-    /// Its number, never given twice.
+    /// The question's unique number.
     pub(crate) id: u64,
-    /// Where the answer comes.
+    /// The channel that receives the answer.
     pub(crate) answer: oneshot::Receiver<A>,
 }
 

@@ -1,4 +1,4 @@
-//! This node's replica of the ledger: proposals stamped with the time and measured, and reads.
+//! This node's replica of the ledger. It timestamps and measures proposals, and serves reads.
 
 use hdrhistogram::Histogram;
 use holdfast_env::Env;
@@ -14,21 +14,21 @@ use tokio::sync::watch;
 use crate::access::call;
 use crate::change_log;
 
-/// The longest latency that the histogram tells from longer ones, in microseconds.
+/// The largest latency that the histogram resolves, in microseconds.
 const LONGEST_LATENCY_US: u64 = 60_000_000;
-/// Significant digits of the histogram: 1 % is more than a reader needs.
+/// The histogram's significant digits. A precision of 1 % is more than enough.
 const DIGITS: u8 = 2;
 /// How long a change waits for the leader of a new cluster to raise the command level.
 const UPGRADE_PATIENCE: Duration = Duration::from_secs(7);
 
-/// How long proposals took on this node, from handing them over to their outcome.
+/// The latency of proposals on this node, from submission to outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct ProposeLatency {
-    /// Proposals measured.
+    /// The number of proposals measured.
     pub(crate) count: u64,
-    /// Half of them took no longer.
+    /// The median.
     pub(crate) p50: Duration,
-    /// 99 of 100 took no longer.
+    /// The 99th percentile.
     pub(crate) p99: Duration,
 }
 
@@ -36,12 +36,12 @@ pub(crate) struct ProposeLatency {
 pub(crate) struct Replica {
     node: RaftNode,
     env: Env,
-    /// A leader that no quorum has confirmed for this long does not speak as one.
+    /// A leader stops acting as one if no quorum has confirmed it for this long.
     confirmed_within: Duration,
     latency: Mutex<Histogram<u64>>,
-    /// Proposals that failed since the last one that did not.
+    /// The number of failed proposals since the last successful one.
     failures: AtomicU64,
-    /// A coordinator of an earlier release, and the level of the commands that it reads.
+    /// A coordinator of an earlier release, and the command level that it supports.
     older: Mutex<Option<(NodeId, u32)>>,
     /// The state shows everything that was acknowledged before this monotonic time.
     current_as_of: Mutex<Option<Duration>>,
@@ -68,7 +68,7 @@ impl Replica {
         }
     }
 
-    /// The raft node.
+    /// Returns the Raft node.
     pub(crate) fn node(&self) -> &RaftNode {
         &self.node
     }
@@ -82,12 +82,12 @@ impl Replica {
         }
     }
 
-    /// Replicates a change, stamped with the present time.
+    /// Replicates an action, stamped with the current time.
     pub(crate) async fn propose(&self, action: Action) -> Result<Outcome, Fault> {
         self.propose_command(&self.stamp(action)).await
     }
 
-    /// Replicates a command, perhaps not for the first time.
+    /// Replicates a command, which may be a retry.
     pub(crate) async fn propose_command(&self, command: &Command) -> Result<Outcome, Fault> {
         self.check_level(&command.action)?;
         let began = self.env.clock.monotonic();
@@ -108,12 +108,13 @@ impl Replica {
         outcome
     }
 
-    /// Notes which coordinator runs an earlier release, and the level of the commands that it reads.
+    /// Records which coordinator runs an earlier release, and the command level that it supports.
     pub(crate) fn note_older(&self, older: Option<(NodeId, u32)>) {
         *self.older.lock().unwrap_or_else(PoisonError::into_inner) = older;
     }
 
-    /// Refuses a change that a coordinator of an earlier release cannot read: it would stop there.
+    /// Refuses an action that a coordinator of an earlier release cannot decode, because that
+    /// coordinator would stop at it.
     fn check_level(&self, action: &Action) -> Result<(), Fault> {
         let older = *self.older.lock().unwrap_or_else(PoisonError::into_inner);
         match older {
@@ -122,7 +123,8 @@ impl Replica {
         }
     }
 
-    /// Tells when nothing can be changed any more, and when that is over: whoever wants a change tries it again and again.
+    /// Logs only when proposals begin to fail and when they recover, because callers retry
+    /// repeatedly.
     fn note_failures(&self, outcome: &Result<Outcome, Fault>) {
         match outcome {
             Ok(_) => {
@@ -131,9 +133,9 @@ impl Replica {
                     tracing::info!(attempts, "the state can be changed again");
                 }
             }
-            // There were too many at once, or this one was too large.
+            // There were too many proposals at once, or this one was too large.
             Err(fault) if fault.code == ErrorCode::ResourceExhausted => {}
-            // The leader's disk is full, and its log says so.
+            // The leader's disk is full, which the leader logs itself.
             Err(fault) if fault.code == ErrorCode::StorageFull => {}
             Err(fault) if fault.is_retryable() => {
                 if self.failures.fetch_add(1, Ordering::Relaxed) == 0 {
@@ -144,7 +146,7 @@ impl Replica {
         }
     }
 
-    /// Replicates a change that is done or refused.
+    /// Replicates an action that is either applied or refused, and returns a refusal as an error.
     pub(crate) async fn make(&self, action: Action) -> Result<(), Fault> {
         match self.propose(action).await? {
             Outcome::Done | Outcome::NoOp | Outcome::State(_) => Ok(()),
@@ -153,12 +155,13 @@ impl Replica {
         }
     }
 
-    /// Reads this node's state, which may lag behind. Nothing is applied meanwhile: keep it short.
+    /// Reads this node's state, which may be stale. No entry is applied in the meantime, so keep
+    /// `read` short.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Ledger) -> T) -> T {
         self.node.read(read)
     }
 
-    /// Returns when this node's state shows everything that was acknowledged before.
+    /// Waits until this node's state includes everything that was acknowledged before the call.
     pub(crate) async fn linearizable(&self) -> Result<(), Fault> {
         let asked = Some(self.env.clock.monotonic());
         self.node.linearizable(|_| ()).await?;
@@ -192,7 +195,7 @@ impl Replica {
         })
     }
 
-    /// Whether this node leads and a quorum has confirmed it just now.
+    /// Returns whether this node leads and a quorum has just confirmed it.
     pub(crate) fn leads_for_sure(&self) -> bool {
         self.node.quorum_acked_within(self.confirmed_within)
     }
@@ -205,32 +208,34 @@ impl Replica {
         self.node.applied()
     }
 
-    /// This node and since when it accepts no new work, if it leads without room for that.
+    /// If this node leads but its disk is too full for new work, returns its id and the time since
+    /// which it has refused work.
     pub(crate) fn cramped(&self) -> Option<(NodeId, Timestamp)> {
         Some((self.node.id(), self.node.cramped_since()?))
     }
 
-    /// Whether the leader may propose the commands that this release brings: every coordinator reads them.
+    /// Returns whether every coordinator supports this release's commands, so that the leader may
+    /// propose them.
     pub(crate) fn is_upgraded(&self) -> bool {
         self.read(|ledger| ledger.command_level() >= COMMAND_LEVEL)
     }
 
-    /// The leader, if one is known.
+    /// Returns the leader, if one is known.
     pub(crate) fn leader(&self) -> Option<(NodeId, String)> {
         self.node.leadership().borrow().leader.clone()
     }
 
-    /// The leader's address, if one is known.
+    /// Returns the leader's address, if one is known.
     pub(crate) fn leader_address(&self) -> Option<String> {
         self.leader().map(|(_, address)| address)
     }
 
-    /// Every coordinator.
+    /// Returns all coordinators.
     pub(crate) fn members(&self) -> Vec<Member> {
         self.node.members()
     }
 
-    /// Every coordinator's address.
+    /// Returns the addresses of all coordinators.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.members()
             .into_iter()
@@ -242,7 +247,7 @@ impl Replica {
         self.node.status().await
     }
 
-    /// How long proposals took on this node so far.
+    /// Returns the latency of this node's proposals so far.
     pub(crate) fn latency(&self) -> ProposeLatency {
         let latency = self.latency.lock().unwrap_or_else(PoisonError::into_inner);
         let at = |quantile| Duration::from_micros(latency.value_at_quantile(quantile));
@@ -254,7 +259,7 @@ impl Replica {
     }
 }
 
-/// The term in which this node itself leads, if it does.
+/// Returns the term in which this node leads, if it does.
 pub(crate) fn own_term(leadership: &Leadership) -> Option<u64> {
     leadership.is_self.then_some(leadership.term)
 }
@@ -266,7 +271,7 @@ fn runs_earlier_release(node: NodeId) -> Fault {
         .hint("finish the upgrade first: coordinators, then workers")
 }
 
-/// A command has an outcome of another kind: a defect.
+/// Builds the error for a command with the wrong kind of outcome, which is a defect.
 pub(crate) fn unexpected(outcome: &Outcome) -> Fault {
     Fault::new(
         ErrorCode::Internal,

@@ -1,4 +1,5 @@
-//! A coordinator process: one port with raft, workers, control, health and reflection, and the leader behind it.
+//! A coordinator process. One port serves Raft, workers, control, health and reflection, and the
+//! leader actor runs behind it.
 
 use holdfast_collection::StoreProvider;
 use holdfast_env::Env;
@@ -26,19 +27,20 @@ use crate::link::{WorkerLinkService, not_leader};
 use crate::plaintext;
 use crate::replica::Replica;
 
-/// Between two HTTP/2 pings of the server, and for the answer: a worker or client whose machine has gone is noticed within the
-/// sum. Longer than the clients wait: a worker that stutters under load keeps its stream, and its lease decides anyhow.
+/// The interval between the server's HTTP/2 pings, and the timeout for their response. A dead
+/// worker or client machine is detected within their sum. They are longer than the clients' own, so
+/// that a worker that stutters under load keeps its stream. Its lease decides in any case.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(4);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
-/// Streams of one connection.
+/// The maximum number of streams per connection.
 const MAX_STREAMS: u32 = 1024;
-/// Bytes of headers of one request.
+/// The maximum size of a request's headers, in bytes.
 const MAX_HEADERS: u32 = 16 * 1024;
-/// For streams to end by themselves when the process goes.
+/// How long streams get to end by themselves at shutdown.
 const GRACE: Duration = Duration::from_millis(500);
-/// Between two attempts to found the cluster that a node was told to found.
+/// The pause between two attempts to create the cluster that a node is configured to create.
 const INIT_PAUSE: Duration = Duration::from_millis(200);
-/// The service that the health of the whole process is asked for by.
+/// The service name under which the health of the whole process is queried.
 const CONTROL_SERVICE: &str = "holdfast.v1.Control";
 
 impl Coordinator {
@@ -46,12 +48,12 @@ impl Coordinator {
     ///
     /// The network of `env` must come from [`holdfast_node::Tls`], or no process can connect.
     ///
-    /// With [`Bootstrap::Init`] and no other members, the cluster exists when this returns; with other members it is founded as
-    /// soon as they can be reached.
+    /// With [`Bootstrap::Init`] and no other members, the cluster exists when this returns; with
+    /// other members it is founded as soon as they can be reached.
     ///
     /// # Errors
-    /// The address cannot be listened on, the data directory cannot be opened or belongs to another node or cluster, or to one with another
-    /// key.
+    /// The address cannot be listened on, the data directory cannot be opened or belongs to another
+    /// node or cluster, or to one with another key.
     pub async fn start(
         mut config: CoordinatorConfig,
         env: Env,
@@ -131,7 +133,7 @@ fn serve(
         .build_v1();
     match reflection {
         Ok(reflection) => router = router.add_service(reflection),
-        // The descriptors are built in: a defect, but none that should keep a cluster from running.
+        // The descriptors are built in, so this is a defect. It should not stop the cluster.
         Err(error) => tracing::error!(%error, "no reflection"),
     }
     let closing = core.closing.clone();
@@ -146,7 +148,8 @@ fn serve(
     })
 }
 
-/// Says that this node serves while it knows a leader: a load balancer then does not send requests to a node that is cut off.
+/// Reports this node as serving while it knows a leader, so that a load balancer avoids a
+/// partitioned node.
 async fn report_health(core: Arc<Core>, reporter: HealthReporter) {
     let mut leadership = core.replica.leadership();
     loop {
@@ -166,7 +169,8 @@ async fn report_health(core: Arc<Core>, reporter: HealthReporter) {
     }
 }
 
-/// A running coordinator. Dropping it ends its actors and its server, but not raft: call [`CoordinatorHandle::shutdown`].
+/// A running coordinator. Dropping it stops its actors and its server, but not Raft. Call
+/// [`CoordinatorHandle::shutdown`] for that.
 pub struct CoordinatorHandle {
     core: Arc<Core>,
     api: Coordinator,
@@ -191,7 +195,7 @@ impl fmt::Debug for CoordinatorHandle {
 }
 
 impl CoordinatorHandle {
-    /// The address that is listened on, with its real port.
+    /// Returns the listen address, with its actual port.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
@@ -204,19 +208,20 @@ impl CoordinatorHandle {
         self.api.clone()
     }
 
-    /// The raft node, for checks and figures.
+    /// Returns the Raft node, for checks and statistics.
     #[must_use]
     pub fn raft(&self) -> &RaftNode {
         self.core.replica.node()
     }
 
-    /// Whether this node is the active leader: its actors run, and workers are taken on.
+    /// Returns whether this node is the active leader, which runs its actors and accepts workers.
     #[must_use]
     pub fn is_leading(&self) -> bool {
         self.core.current_term.present().is_some()
     }
 
-    /// Waits until the node can serve no more: its storage failed, it was removed from the cluster, or the cluster has another key. The process should end then.
+    /// Waits until the node can no longer serve: its storage failed, it was removed from the
+    /// cluster, or the cluster has another key. The process should then exit.
     pub async fn ended(&self) -> Fault {
         let mut participation = self.core.replica.node().participation();
         loop {
@@ -240,7 +245,8 @@ impl CoordinatorHandle {
         }
     }
 
-    /// Stops: hands leadership over if it can, ends every stream, and lets the data directory go.
+    /// Shuts down. Hands over leadership if possible, ends every stream, and releases the data
+    /// directory.
     pub async fn shutdown(mut self) {
         access::audit::close(&self.core).await;
         self.core.replica.node().shutdown().await;

@@ -1,8 +1,9 @@
-//! The workers' streams, as the current leader holds them.
+//! The workers' streams on the current leader.
 //!
 //! # Concurrency
-//! One lock, held for map look-ups only. Messages to a worker go through a bounded outbox; a worker that does not drain it is cut off and
-//! may come back, because waiting for it would hold up everybody else.
+//! One lock, held only for map look-ups. Messages to a worker go through a bounded outbox. A worker
+//! that does not drain it is disconnected and may reconnect, because waiting for it would block all
+//! others.
 
 use holdfast_proto::v1;
 use holdfast_types::{Epoch, Incarnation, TaskId, WorkerId};
@@ -13,28 +14,29 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// Messages to one worker that may wait in its outbox. A leader sends a worker at most a grant, a stop and an acknowledgement per slot at
-/// once, and a worker that has not read this many is not reading.
+/// The capacity of one worker's outbox. A leader sends at most a grant, a stop and an
+/// acknowledgement per slot at once, so a worker with this many unread messages has stopped
+/// reading.
 pub(crate) const OUTBOX_CAPACITY: usize = 4096;
 
-/// Activities of one worker that are kept, of one heartbeat; more than any worker has slots.
+/// The maximum number of activities that are kept from one heartbeat. No worker has more slots.
 const MAX_ACTIVITIES: usize = 1024;
 
 /// The sending end of a worker's stream.
 pub(crate) type Outbox = mpsc::Sender<Result<v1::LeaderMessage, Status>>;
 
-/// One stream of one worker. A worker that reconnects has another one.
+/// Identifies one stream of a worker. A worker that reconnects gets a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SessionId(u64);
 
-/// What a task is doing, as its worker said last.
+/// A task's activity, as its worker last reported it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Activity {
-    /// For people: "uploading".
+    /// A human-readable description, such as "uploading".
     pub(crate) doing: String,
-    /// Milliseconds since it last moved.
+    /// The milliseconds since the task last made progress.
     pub(crate) idle_ms: u64,
-    /// How far it is with something of many steps.
+    /// The progress through a phase of many steps.
     pub(crate) step: Option<v1::TaskStep>,
 }
 
@@ -53,12 +55,13 @@ struct WorkerSession {
 struct Workers {
     opened: u64,
     open: BTreeMap<WorkerId, WorkerSession>,
-    /// When each process was last heard, on this node's monotonic clock. Outlives the stream: a worker may reconnect.
+    /// The time of each process's last message, on this node's monotonic clock. It outlives the
+    /// stream, because a worker may reconnect.
     heard: BTreeMap<(WorkerId, Incarnation), Duration>,
     activities: BTreeMap<WorkerId, BTreeMap<(TaskId, Epoch), Activity>>,
 }
 
-/// All streams.
+/// The streams of all workers.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions(Mutex<Workers>);
 
@@ -67,8 +70,8 @@ impl Sessions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a worker's stream in; an older one of the same worker is closed. The token is cancelled when the session is closed
-    /// from this side.
+    /// Registers a worker's stream, and closes any older one of the same worker. The token is
+    /// cancelled when this side closes the session.
     pub(crate) fn open(
         &self,
         worker: &WorkerId,
@@ -94,7 +97,7 @@ impl Sessions {
         (id, closed)
     }
 
-    /// The stream has ended.
+    /// Removes a stream that has ended.
     pub(crate) fn close(&self, worker: &WorkerId, id: SessionId) {
         let mut workers = self.lock();
         if workers.open.get(worker).is_some_and(|open| open.id == id) {
@@ -103,11 +106,11 @@ impl Sessions {
         }
     }
 
-    /// Ends every stream, with a last word.
+    /// Ends every stream with a final message.
     pub(crate) fn close_all(&self, last: impl Fn() -> v1::leader_message::Body) {
         let open = std::mem::take(&mut self.lock().open);
         for session in open.into_values() {
-            // A full outbox is no loss: the end of the stream says the same.
+            // A full outbox loses nothing, because the end of the stream has the same meaning.
             let _ = session.outbox.try_send(Ok(v1::LeaderMessage {
                 body: Some(last()),
                 ..Default::default()
@@ -116,14 +119,15 @@ impl Sessions {
         }
     }
 
-    /// Ends every stream without a word: the workers come back and repeat what was not acknowledged.
+    /// Ends every stream without a message. The workers reconnect and resend their unacknowledged
+    /// reports.
     pub(crate) fn cut_all(&self) {
         for session in std::mem::take(&mut self.lock().open).into_values() {
             session.closed.cancel();
         }
     }
 
-    /// Ends the stream of a process without a word.
+    /// Ends a process's stream without a message.
     pub(crate) fn cut(&self, worker: &WorkerId, incarnation: Incarnation) {
         let mut workers = self.lock();
         let open = workers.open.get(worker);
@@ -134,8 +138,8 @@ impl Sessions {
         }
     }
 
-    /// Puts a message into a worker's outbox. Returns the stream that it goes over, or `None` if the worker has no stream. A worker whose
-    /// outbox is full is cut off.
+    /// Puts a message into a worker's outbox. Returns the stream's id, or `None` if the worker has
+    /// no stream. A worker whose outbox is full is disconnected.
     pub(crate) fn send(
         &self,
         worker: &WorkerId,
@@ -166,13 +170,13 @@ impl Sessions {
         }
     }
 
-    /// The worker has said something.
+    /// Records that a message from the worker has arrived.
     pub(crate) fn heard(&self, worker: &WorkerId, incarnation: Incarnation, now: Duration) {
         let mut workers = self.lock();
         workers.heard.insert((worker.clone(), incarnation), now);
     }
 
-    /// When a process was last heard in this term.
+    /// Returns the time of a process's last message in this term.
     pub(crate) fn last_heard(
         &self,
         worker: &WorkerId,
@@ -182,12 +186,12 @@ impl Sessions {
         workers.heard.get(&(worker.clone(), incarnation)).copied()
     }
 
-    /// Whether a process has a stream at present.
+    /// Returns whether a process currently has a stream.
     pub(crate) fn is_open(&self, worker: &WorkerId, incarnation: Incarnation) -> bool {
         self.session_of(worker, incarnation).is_some()
     }
 
-    /// The present stream of a process.
+    /// Returns the current stream of a process.
     pub(crate) fn session_of(
         &self,
         worker: &WorkerId,
@@ -200,7 +204,7 @@ impl Sessions {
             .map(|open| open.id)
     }
 
-    /// Every process with a stream.
+    /// Returns every process that has a stream.
     pub(crate) fn connected(&self) -> BTreeMap<WorkerId, Incarnation> {
         let workers = self.lock();
         workers
@@ -210,7 +214,7 @@ impl Sessions {
             .collect()
     }
 
-    /// Forgets when a process was heard: it has expired.
+    /// Forgets the last message time of an expired process.
     pub(crate) fn forget(&self, worker: &WorkerId, incarnation: Incarnation) {
         let mut workers = self.lock();
         workers.heard.remove(&(worker.clone(), incarnation));
@@ -234,7 +238,7 @@ impl Sessions {
         keys.unwrap_or_default()
     }
 
-    /// Notes what a worker's tasks are doing.
+    /// Records the activities of a worker's tasks.
     pub(crate) fn note_activities(&self, worker: &WorkerId, said: Vec<v1::TaskActivity>) {
         let activities = said
             .into_iter()
@@ -255,7 +259,7 @@ impl Sessions {
         self.lock().activities.insert(worker.clone(), activities);
     }
 
-    /// What a task was doing at its worker's last heartbeat.
+    /// Returns a task's activity at its worker's last heartbeat.
     pub(crate) fn activity(
         &self,
         worker: &WorkerId,
@@ -288,7 +292,7 @@ mod tests {
         let (old, old_closed) = sessions.open(&worker, life, first, Duration::ZERO);
         let (new, new_closed) = sessions.open(&worker, life, second, Duration::from_secs(1));
         assert!(old_closed.is_cancelled() && !new_closed.is_cancelled());
-        // The old stream's end comes late and must not take the new one along.
+        // The old stream ends late, and must not close the new one.
         sessions.close(&worker, old);
         assert_eq!(sessions.send(&worker, life, ack(1)), Some(new));
         assert!(first_in.try_recv().is_err() && second_in.try_recv().is_ok());

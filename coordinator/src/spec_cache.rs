@@ -1,4 +1,4 @@
-//! Job specifications as they go over the wire, encoded once a job and not once a grant.
+//! Caches encoded job specifications, so that each is encoded once per job and not once per grant.
 
 use bytes::Bytes;
 use holdfast_ledger::{Job, Ledger};
@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::location::for_worker;
 
-/// Specifications that are kept; when there are more the cache starts afresh.
+/// The maximum number of cached specifications. Beyond it, the cache is cleared.
 const MAX_SPECS: usize = 256;
 
 /// An encoded specification, and its inputs.
@@ -23,15 +23,16 @@ type SpecInputs = (Vec<Timestamp>, Vec<MemberRecord>, Seals);
 /// The current cluster key, the sealed URIs and the sealed data key. A new key changes them.
 type Seals = (String, Option<SealedBytes>, Option<SealedBytes>);
 
-/// The cache.
+/// The cache of encoded specifications.
 #[derive(Debug, Default)]
 pub(crate) struct SpecCache(Mutex<BTreeMap<JobId, CachedSpec>>);
 
 impl SpecCache {
-    /// A job's specification as JSON, with the secrets that its connections have now, and the addresses that its members have.
+    /// Returns a job's specification as JSON, with the current secrets of its connections and the
+    /// current addresses of its members.
     ///
     /// # Errors
-    /// A connection does not open with the cluster key.
+    /// The cluster key cannot decrypt a connection.
     pub(crate) fn of(&self, ledger: &Ledger, key: &ClusterKey, job: &Job) -> Result<Bytes, Fault> {
         let used = job.spec().access().connections.iter();
         let changed: Vec<Timestamp> = used

@@ -1,6 +1,5 @@
-//! Workers back off from a member's tasks after a failure: a full disk or a broken route affects
-//! one worker, and others may do better.
-//! Volatile: a new leader has them all try again.
+//! Workers back off from a member's tasks after a failure. A full disk or a broken route affects
+//! one worker, so others may succeed. The state is volatile: a new leader lets all workers retry.
 
 use holdfast_ledger::Settings;
 use holdfast_types::{JobId, WorkerId};
@@ -20,9 +19,9 @@ pub(crate) struct WorkerBackoffs(Mutex<BTreeMap<JobMember, BTreeMap<WorkerId, Wo
 /// A worker's failures in a row, and when its backoff ends.
 #[derive(Debug, Clone, Copy, Default)]
 struct WorkerBackoff {
-    /// How often its tasks failed without one that went on.
+    /// The number of failures since a task last made progress.
     in_a_row: u32,
-    /// On the monotonic clock.
+    /// The end of the backoff, on the monotonic clock.
     until: Duration,
 }
 
@@ -31,7 +30,8 @@ impl WorkerBackoffs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A worker's task has failed. Those that it had beside it fail with it: they count as one.
+    /// Records the failure of a worker's task. Concurrent tasks that fail with it count as one
+    /// failure.
     pub(crate) fn failed(
         &self,
         part: JobMember,
@@ -48,7 +48,7 @@ impl WorkerBackoffs {
         }
     }
 
-    /// A worker's task goes on.
+    /// Clears a worker's backoff after its task has made progress.
     pub(crate) fn went_on(&self, part: JobMember, worker: &WorkerId) {
         let mut all = self.lock();
         if let Some(workers) = all.get_mut(&part) {
@@ -59,7 +59,7 @@ impl WorkerBackoffs {
         }
     }
 
-    /// Whether a task of a job has failed lately.
+    /// Returns whether a task of the job has failed recently.
     pub(crate) fn knows(&self, job: JobId) -> bool {
         let all = self.lock();
         let next = all.range((job, None::<u32>)..).next();
@@ -71,7 +71,7 @@ impl WorkerBackoffs {
         self.lock().retain(|(job, _), _| jobs.contains(job));
     }
 
-    /// The workers whose tasks of a member failed last.
+    /// Returns the workers whose latest attempt at a member's tasks failed.
     pub(crate) fn of(&self, part: JobMember, now: Duration) -> BTreeMap<WorkerId, WorkerFailures> {
         let all = self.lock();
         let workers = all.get(&part).into_iter().flatten();

@@ -1,41 +1,42 @@
-//! Files of a process's own. Synchronous: call it inside [`crate::Env::blocking`] or from a storage engine's thread.
+//! A process's local files. The calls are synchronous: make them inside [`crate::Env::blocking`] or
+//! on a storage engine's thread.
 
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
-/// A file that is read and written in place, as storage engines do. Writes are durable after [`BlockFile::sync`], and not
-/// before: a crash may lose any subset of what was written since.
+/// A file that is read and written in place, for storage engines. Writes are durable only after
+/// [`BlockFile::sync`]. A crash may lose any subset of the unsynced writes.
 pub trait BlockFile: Debug + Send + Sync {
-    /// Its length in bytes.
+    /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether it is empty.
+    /// Returns whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Fills the buffer from `offset`; an error if the file ends before.
+    /// Fills the buffer from `offset`. Fails if the file is too short.
     fn read_exact_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
     /// Writes all bytes at `offset`, growing the file if needed.
     fn write_all_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Cuts or grows (with zeros) to a length.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
 
     /// Makes everything written so far durable.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// A directory tree. Paths are absolute or relative to the process's directory, with `/` between components. What is made
-/// can be read by the process's user alone, unless a method says otherwise.
+/// A directory tree. Paths use `/`, and are absolute or relative to the working directory. Only the
+/// process's user can read new files and directories, unless a method documents otherwise.
 pub trait Disk: Debug + Send + Sync {
-    /// Opens a file for reading and writing, making it if it does not exist, and locks it: a second opening by another
-    /// process fails with [`io::ErrorKind::WouldBlock`]. The lock goes with the handle.
+    /// Opens or creates a file for reading and writing, and locks it until the handle is dropped.
+    /// Opening it from another process fails with [`io::ErrorKind::WouldBlock`].
     fn open(&self, path: &str) -> io::Result<Arc<dyn BlockFile>>;
 
-    /// Whether there is a file or directory.
+    /// Returns whether a file or directory exists at the path.
     fn exists(&self, path: &str) -> io::Result<bool>;
 
     /// Returns the absolute path without symbolic links and `..`. Its last components need not
@@ -45,29 +46,31 @@ pub trait Disk: Debug + Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Makes a directory and its parents.
+    /// Creates a directory and its parents.
     fn create_dir_all(&self, path: &str) -> io::Result<()>;
 
-    /// The same for a directory that other users may need too: the process's umask says what they may do.
+    /// Creates a directory, and its parents, that other users may need too. The umask determines
+    /// the permissions.
     fn create_shared_dir_all(&self, path: &str) -> io::Result<()> {
         self.create_dir_all(path)
     }
 
-    /// The names in a directory, sorted.
+    /// Returns the sorted names in a directory.
     fn list(&self, path: &str) -> io::Result<Vec<String>>;
 
     /// Reads a whole small file.
     fn read(&self, path: &str) -> io::Result<Vec<u8>>;
 
-    /// Replaces a file as a whole: after a crash there is the old content or the new, durably.
+    /// Replaces a file atomically and durably. After a crash it has either the old or the new
+    /// content.
     fn write_atomically(&self, path: &str, bytes: &[u8]) -> io::Result<()>;
 
-    /// Renames a file durably, replacing what had the new name.
+    /// Renames a file durably, replacing any file with the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file; one that is not there is no error.
+    /// Removes a file. A missing file is not an error.
     fn remove(&self, path: &str) -> io::Result<()>;
 
-    /// Bytes that can still be written below a path.
+    /// Returns the free space under a path, in bytes.
     fn available(&self, path: &str) -> io::Result<u64>;
 }

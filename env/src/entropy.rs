@@ -7,7 +7,7 @@ pub trait Entropy: Debug + Send + Sync {
     /// Fills the buffer with random bytes.
     fn fill(&self, buffer: &mut [u8]);
 
-    /// A random number.
+    /// Returns a random number.
     fn next_u64(&self) -> u64 {
         let mut bytes = [0u8; 8];
         self.fill(&mut bytes);

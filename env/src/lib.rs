@@ -1,8 +1,9 @@
-//! The single interface to the outside: clock, randomness, network, disk and compute, real or simulated.
+//! The single interface to the outside: clock, randomness, network, disk and compute, real or
+//! simulated.
 //!
-//! Everything that a coordinator, a worker or a source does to the world goes through one [`Env`] value that is passed to
-//! its constructor. The simulator hands out another one; nothing else changes. `tokio::time` may be used for waiting
-//! (the simulator drives it), never for state.
+//! Coordinators, workers and sources reach the outside only through the [`Env`] passed to their
+//! constructors. The simulator passes a different one, and nothing else changes. `tokio::time` may
+//! be used for waiting (the simulator drives it), but never for state.
 
 #![warn(missing_debug_implementations)]
 
@@ -36,18 +37,18 @@ pub use text_file::{decode_shared_text, decode_text, without_mark};
 
 use std::sync::Arc;
 
-/// The outside world of one process.
+/// The environment of one process.
 #[derive(Debug, Clone)]
 pub struct Env {
-    /// What time it is.
+    /// The wall and monotonic clocks.
     pub clock: Arc<dyn Clock>,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
     /// Sockets.
     pub net: Arc<dyn Net>,
-    /// Files of this process's own: raft log, member stores. Not collections.
+    /// The process's local files, such as the Raft log and member stores. Not used for collections.
     pub disk: Arc<dyn Disk>,
-    /// Where blocking and CPU-heavy work runs.
+    /// The executor for blocking and CPU-heavy work.
     pub compute: Arc<dyn Compute>,
     /// The addresses that the endpoints in requests may lead to.
     pub addresses: AddressPolicy,
@@ -56,7 +57,8 @@ pub struct Env {
 }
 
 impl Env {
-    /// The real world. Call it inside a tokio runtime; blocking work goes to that runtime's blocking threads.
+    /// Returns the real environment. Call it inside a tokio runtime, whose blocking threads will
+    /// run the blocking work.
     #[must_use]
     pub fn system() -> Self {
         Self {
@@ -70,12 +72,13 @@ impl Env {
         }
     }
 
-    /// Runs blocking or CPU-heavy work off the event loop (in the simulator: inline), and gives its result.
+    /// Runs blocking or CPU-heavy work off the event loop (inline in the simulator), and returns
+    /// its result.
     ///
-    /// Cancel-safe in the sense that dropping the future abandons the result; the work itself runs to its end.
+    /// Cancel-safe: dropping the future discards the result, but the work runs to completion.
     ///
     /// # Panics
-    /// Passes on a panic of `work`.
+    /// Propagates a panic in `work`.
     pub async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -83,7 +86,7 @@ impl Env {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         self.compute.run(Box::new(move || {
             let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
-            // The receiver is gone when the caller was cancelled; nobody misses the result then.
+            // The send fails only if the caller was cancelled and no longer needs the result.
             let _ = sender.send(result);
         }));
         match receiver.await {

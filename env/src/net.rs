@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::PeerIdentity;
 
-/// Anything that bytes go in and out of.
+/// A bidirectional byte stream.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
@@ -46,7 +46,8 @@ impl Debug for Connection {
 /// Opens and accepts streams. Addresses are `host:port`.
 #[async_trait]
 pub trait Net: Debug + Send + Sync {
-    /// Opens a stream. The caller sets the deadline: a lost packet can make this wait for ever.
+    /// Opens a stream. The caller must set a deadline, because a lost packet can block this for
+    /// ever.
     async fn connect(&self, address: &str) -> io::Result<Connection>;
 
     /// Opens a stream, and waits at most `round_trip` for each exchange that this takes.
@@ -54,7 +55,8 @@ pub trait Net: Debug + Send + Sync {
         tokio::time::timeout(round_trip, self.connect(address)).await?
     }
 
-    /// Opens a stream to a socket of the local machine, by its path. `Unsupported` where there are none (the simulator).
+    /// Opens a stream to a Unix socket. Returns `Unsupported` where there are none, as in the
+    /// simulator.
     async fn connect_local(&self, path: &str) -> io::Result<Connection> {
         let _ = path;
         Err(io::ErrorKind::Unsupported.into())
@@ -67,10 +69,11 @@ pub trait Net: Debug + Send + Sync {
 /// A listening socket.
 #[async_trait]
 pub trait Listener: Debug + Send + Sync {
-    /// The address that is listened on, with the real port.
+    /// Returns the bound address, with the actual port.
     fn local_address(&self) -> String;
 
-    /// How many accepted connections the process can have open at once and still open its own files. It may change.
+    /// Returns how many accepted connections can be open while the process can still open its own
+    /// files. The value may change.
     fn most_connections(&self) -> usize {
         usize::MAX
     }

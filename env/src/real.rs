@@ -1,4 +1,5 @@
-//! The real world. The only file of the workspace's libraries where the banned calls are allowed.
+//! The real environment. This is the only library file in the workspace that may use the banned
+//! calls.
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -24,7 +25,7 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    /// A clock whose monotonic reading starts at zero now.
+    /// Creates a clock whose monotonic reading starts at zero.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -68,7 +69,7 @@ pub struct SystemCompute;
 
 impl Compute for SystemCompute {
     fn run(&self, work: Box<dyn FnOnce() + Send>) {
-        // The task is not awaited: `Env::blocking` waits for the answer that `work` sends.
+        // The task is not awaited: `Env::blocking` waits for the result that `work` sends.
         drop(tokio::task::spawn_blocking(work));
     }
 }
@@ -100,16 +101,17 @@ impl Net for SystemNet {
     }
 }
 
-/// Of the process's file descriptors, one listener takes at most this part for its connections: a process that cannot open its own
-/// files stops, and nobody from outside may bring that about.
+/// A listener uses at most 1/N of the process's file descriptors. A process stops if it cannot open
+/// its own files, and remote clients must not be able to cause that.
 const LISTENER_SHARE: u64 = 3;
 
-/// Raises the number of files that may be open as far as an unprivileged process can: shells and service managers start with a low one.
+/// Raises the limit on open files to the hard limit, because shells and service managers set a low
+/// one.
 fn raise_descriptor_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
         limit.current = limit.maximum;
-        // What the system refuses stays as it was; the share above follows what there is.
+        // On failure the limit is unchanged. A listener's share is computed from the actual limit.
         let _ = setrlimit(Resource::Nofile, limit);
     }
 }
@@ -146,7 +148,7 @@ pub struct SystemDisk;
 
 /// The permissions of a new file: others cannot read it.
 const FILE_MODE: u32 = 0o600;
-/// The same of a new directory.
+/// The permissions of a new directory: others cannot read it.
 const DIRECTORY_MODE: u32 = 0o700;
 
 #[derive(Debug)]
@@ -174,7 +176,7 @@ impl BlockFile for SystemFile {
     }
 }
 
-/// Makes a change of names in a file's directory durable.
+/// Syncs a file's directory, to make changes to its entries durable.
 fn sync_parent(path: &str) -> io::Result<()> {
     match Path::new(path).parent() {
         Some(parent) if !parent.as_os_str().is_empty() => fs::File::open(parent)?.sync_all(),

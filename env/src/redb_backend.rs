@@ -1,4 +1,4 @@
-//! The storage engine's view of a [`BlockFile`]: redb on any [`crate::Disk`], real or simulated.
+//! Adapts a [`BlockFile`] to redb, so that redb runs on any [`crate::Disk`], real or simulated.
 
 use redb::StorageBackend;
 use std::fmt;
@@ -7,14 +7,15 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::BlockFile;
 
-/// A [`BlockFile`] as redb wants it.
+/// A redb backend on a [`BlockFile`].
 ///
-/// The file (and with it the lock that [`crate::Disk::open`] took) is let go when redb closes the backend, even if read
-/// transactions are still alive: a database that failed can be opened again at once by the same process.
+/// When redb closes the backend, it releases the file and the lock from [`crate::Disk::open`], even
+/// if read transactions are still alive. The same process can therefore reopen a failed database at
+/// once.
 pub struct RedbFile(RwLock<Option<Arc<dyn BlockFile>>>);
 
 impl RedbFile {
-    /// Takes an open file.
+    /// Wraps an open file.
     #[must_use]
     pub fn new(file: Arc<dyn BlockFile>) -> Self {
         Self(RwLock::new(Some(file)))

@@ -1,20 +1,20 @@
-//! Small files that people write: keys, passwords, addresses, settings, certificates.
+//! Decoding of small user-written files: keys, passwords, addresses, settings, certificates.
 
 use holdfast_types::{ErrorCode, Fault};
 
 /// The byte-order mark that some editors put before UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// What a file holds behind its byte-order mark, if it has one.
+/// Strips a leading byte-order mark, if there is one.
 #[must_use]
 pub fn without_mark(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(MARK).unwrap_or(bytes)
 }
 
-/// The text of a file in UTF-8, without a byte-order mark. `name` is what the error calls the file.
+/// Decodes a UTF-8 file and strips its byte-order mark. `name` identifies the file in errors.
 ///
 /// # Errors
-/// `InvalidArgument` if it is in another encoding.
+/// `InvalidArgument` if the file has another encoding.
 pub fn decode_text(name: &str, bytes: Vec<u8>) -> Result<String, Fault> {
     String::from_utf8(unmarked(name, bytes)?).map_err(|error| {
         let valid = error.utf8_error().valid_up_to();
@@ -24,21 +24,22 @@ pub fn decode_text(name: &str, bytes: Vec<u8>) -> Result<String, Fault> {
     })
 }
 
-/// The same for a file that other programs read too, and take with a comment in another encoding: what is not UTF-8 is replaced.
+/// Decodes a file that is shared with other programs, which accept comments in other encodings.
+/// Replaces invalid UTF-8.
 ///
 /// # Errors
-/// `InvalidArgument` if it is in UTF-16.
+/// `InvalidArgument` if the file is UTF-16.
 pub fn decode_shared_text(name: &str, bytes: Vec<u8>) -> Result<String, Fault> {
     let text = String::from_utf8(unmarked(name, bytes)?);
     Ok(text.unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned()))
 }
 
-/// Takes off a byte-order mark, and refuses UTF-16.
+/// Strips a byte-order mark, and rejects UTF-16.
 fn unmarked(name: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, Fault> {
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
         return Err(not_utf_8(name, ", but UTF-16"));
     }
-    // In place, for there may be a secret in it.
+    // Strip in place, because the bytes may contain a secret.
     let mark = bytes.len() - without_mark(&bytes).len();
     bytes.drain(..mark);
     Ok(bytes)

@@ -1,9 +1,10 @@
-//! Tuple files against the plainest way to store the rows of a COPY: zstd level 1 over blocks of 4 MiB of rows.
+//! Compares tuple files with a baseline for storing COPY rows: zstd level 1 over 4 MiB blocks. Run
 //! `cargo bench -p holdfast-format`.
 //!
-//! Rows are made up, in two shapes that are common in PostgreSQL: the lines of a ledger, of ten columns, most of them numbers and times;
-//! and documents, most of whose bytes are text. Rounds of both ways alternate, and what is measured is the processor time of the thread, so that
-//! whatever else the machine does matters little: the rates are those of one core.
+//! The rows are synthetic, in two shapes that are common in PostgreSQL. Ledger lines have ten
+//! columns, mostly numbers and times. Documents are mostly text. Rounds of the two methods
+//! alternate and measure the thread's CPU time, so other load on the machine matters little. Rates
+//! are per core.
 
 use bytes::Bytes;
 use holdfast_format::{DataKey, Envelope, TupleFileOptions, TupleFileReader, TupleFileWriter};
@@ -12,20 +13,20 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// Bytes of rows of each shape.
 const SIZE: usize = 128 << 20;
-/// Times that each way is measured.
+/// The number of measurements per method.
 const ROUNDS: usize = 7;
 /// Bytes of rows that are pushed at a time.
 const CHUNK: usize = 1 << 20;
-/// Bytes of rows in a block of the plain way.
+/// Bytes of rows in a baseline block.
 const PLAIN_BLOCK: usize = 4 << 20;
 
-/// Seconds that this thread has computed.
+/// Returns this thread's CPU time in seconds.
 fn computed() -> f64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
-/// Numbers that look random and are the same every time (xorshift64*).
+/// A deterministic pseudo-random generator (xorshift64*).
 struct Noise(u64);
 
 impl Noise {
@@ -50,7 +51,8 @@ fn null(rows: &mut Vec<u8>) {
     rows.extend_from_slice(&(-1i32).to_be_bytes());
 }
 
-/// A positive amount with two decimals, as `numeric` is sent: digits to the base of 10,000.
+/// Appends a positive amount with two decimals, in the wire format of `numeric` (base 10,000
+/// digits).
 fn amount(rows: &mut Vec<u8>, cents: u64) {
     let (whole, fraction) = (cents / 100, (cents % 100 * 100) as u16);
     let mut digits = Vec::new();
@@ -77,7 +79,8 @@ const WORDS: [&str; 24] = [
     "damaged", "address", "changed", "twice",
 ];
 
-/// Ten columns: id, account, time, state, amount, reference, quantity, whether it was seen, country, and in some rows a note.
+/// Generates ten columns: id, account, time, state, amount, reference, quantity, a seen flag,
+/// country and an optional note.
 fn ledger_lines() -> (u16, Vec<u8>) {
     let mut noise = Noise(0x9e37_79b9_7f4a_7c15);
     let mut rows = Vec::with_capacity(SIZE + 400);
@@ -112,7 +115,7 @@ fn ledger_lines() -> (u16, Vec<u8>) {
     (10, rows)
 }
 
-/// Five columns: id, owner, time, a title, and a JSON text of some hundred bytes.
+/// Generates five columns: id, owner, time, title and a few hundred bytes of JSON.
 fn documents() -> (u16, Vec<u8>) {
     let mut noise = Noise(0xd1b5_4a32_d192_ed03);
     let mut rows = Vec::with_capacity(SIZE + 4000);
@@ -162,7 +165,7 @@ fn tuple_file(columns: u16, rows: &[u8]) -> Measurement {
     let mut file = Vec::new();
     let mut rest = rows;
     while !rest.is_empty() {
-        // A row that is cut off stays with the rest.
+        // A partial row stays in `rest`.
         let taken = writer.push(&rest[..rest.len().min(CHUNK)]).expect("rows");
         rest = &rest[taken..];
         file.extend_from_slice(&writer.take());
@@ -186,7 +189,7 @@ fn tuple_file(columns: u16, rows: &[u8]) -> Measurement {
     }
 }
 
-/// Bytes stored, and the seconds that it takes to encrypt a file and to digest what is stored, and to decrypt it.
+/// Measures the stored size, the time to encrypt and digest a file, and the time to decrypt it.
 fn encryption(columns: u16, rows: &[u8]) -> Measurement {
     let mut writer = TupleFileWriter::new(columns, TupleFileOptions::default()).expect("a level");
     assert_eq!(writer.push(rows).expect("rows"), rows.len());
@@ -196,7 +199,7 @@ fn encryption(columns: u16, rows: &[u8]) -> Measurement {
         Envelope::Sealed(key),
         "2026/11/23-190800.50/data/1-0-1-0.hft",
     );
-    // As a writer hands them over: in pieces that nobody else has.
+    // Use uniquely owned buffers, as a writer does.
     let pieces = file.chunks(4 << 20).map(|piece| piece.to_vec().into());
     let pieces: Vec<Bytes> = pieces.collect();
     let started = computed();
@@ -246,7 +249,7 @@ fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     values[values.len() / 2]
 }
 
-/// What encryption costs, beside what it takes to write and read the same file.
+/// Prints the cost of encryption, compared with writing and reading the same file.
 fn print_encryption(shape: &str, columns: u16, rows: &[u8], rounds: &[[Measurement; 2]]) {
     let sealing: Vec<Measurement> = (0..ROUNDS).map(|_| encryption(columns, rows)).collect();
     let stored = sealing[0].stored as f64 / 1e9;
@@ -267,7 +270,7 @@ fn main() {
         "                            stored     write        read    rates: 10^6 bytes of rows a second of one core"
     );
     for (shape, (columns, rows)) in [("ledger lines", ledger_lines()), ("documents", documents())] {
-        // One round before anything counts.
+        // Warm up.
         let _ = (plain(&rows), tuple_file(columns, &rows));
         let rounds: Vec<[Measurement; 2]> = (0..ROUNDS)
             .map(|_| [plain(&rows), tuple_file(columns, &rows)])
@@ -281,7 +284,7 @@ fn main() {
                 median(rounds.iter().map(|round| megabytes / round[at].read)),
             );
         }
-        // Of each round, so that what slowed one down slowed both ways down.
+        // Take the ratio per round, so that a slowdown affects both methods equally.
         let write = rounds.iter().map(|[plain, file]| plain.write / file.write);
         let read = rounds.iter().map(|[plain, file]| plain.read / file.read);
         print_encryption(shape, columns, &rows, &rounds);

@@ -1,5 +1,5 @@
-//! Catalog files (`.hfc`): something in the source's own terms, such as what a database consists of or a dump of its schema. They are
-//! read and written whole.
+//! Catalog files (`.hfc`) hold data that only the source interprets, such as a description of a
+//! database or a dump of its schema. They are read and written whole.
 //!
 //! ```text
 //! header (24) │ content, or one zstd frame of it │ digest (32)
@@ -16,32 +16,32 @@ const VERSION: u16 = 1;
 const HEADER_LENGTH: usize = 24;
 const DIGEST_LENGTH: usize = 32;
 const WHAT: &str = "a catalog file";
-/// The content as it is.
+/// The content is uncompressed.
 const STORED: u8 = 0;
-/// The content as one zstd frame.
+/// The content is one zstd frame.
 const ZSTD: u8 = 1;
-/// Bytes that a frame may take beyond its content.
+/// The number of bytes by which a frame may exceed its content.
 const SLACK: usize = 1 << 20;
 
-/// A catalog file. It is in memory as a whole, as is what it holds.
+/// An encoded catalog file. Both the file and its content are held in memory whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CatalogFile {
-    /// All its bytes.
+    /// The encoded file.
     pub bytes: Bytes,
-    /// Digest of them.
+    /// The digest of `bytes`.
     pub digest: Digest,
-    /// Bytes of what it holds.
+    /// The length of the uncompressed content.
     pub logical: ByteCount,
 }
 
 impl CatalogFile {
-    /// The most that a catalog file holds, in bytes. What is larger takes several.
+    /// The maximum content of one file, in bytes. Larger content needs several files.
     pub const MAX_CONTENT: usize = 256 << 20;
 
-    /// Makes a file of a content, compressed at a zstd level of 1 to 19, or as it is.
+    /// Encodes the content, compressed at a zstd level of 1 to 19, or uncompressed for `None`.
     ///
     /// # Errors
-    /// `Unsupported` if the content is too large, `InvalidArgument` if zstd refuses the level.
+    /// `Unsupported` if the content is too large, `InvalidArgument` if zstd rejects the level.
     pub fn encode(content: &[u8], level: Option<i32>) -> Result<Self, Fault> {
         if content.len() > Self::MAX_CONTENT {
             return Err(Fault::new(
@@ -80,7 +80,7 @@ impl CatalogFile {
         })
     }
 
-    /// What a file holds, after checking the digest that it ends with.
+    /// Checks a file's trailing digest and returns its content.
     ///
     /// # Errors
     /// `Corrupted`, or `Unsupported` if a newer version wrote it.
@@ -124,8 +124,8 @@ impl CatalogFile {
         Ok(content)
     }
 
-    /// The file as checkpoints and manifests name it. The name ends as that of a catalog file
-    /// ([`holdfast_types::ObjectKind::suffix`]).
+    /// Returns the file's reference for checkpoints and manifests. The name must have the catalog
+    /// file suffix ([`holdfast_types::ObjectKind::suffix`]).
     #[must_use]
     pub fn object_ref(&self, name: impl Into<String>) -> ObjectRef {
         ObjectRef {

@@ -1,4 +1,4 @@
-//! A chain: a full and the incrementals on it, and the rules that hold between them.
+//! A chain: a full and its incrementals, and the rules that relate them.
 
 mod append;
 mod as_of;
@@ -17,7 +17,7 @@ pub use as_of::RestorePoint;
 pub use compaction::Compaction;
 pub use restore::{MemberPlan, RestorePlan, RestoreRelation};
 
-/// A layer: its manifest, and what the manifest is as an object.
+/// A layer's manifest, with the digest and length of the manifest object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layer {
     /// The manifest.
@@ -28,31 +28,32 @@ pub struct Layer {
     pub length: ByteCount,
 }
 
-/// A layer, and how one gets there.
+/// A layer and the paths that lead to it from the full.
 #[derive(Debug, Clone)]
 struct ChainLink {
     layer: Layer,
-    /// The way from the full with the most layers: what was backed up, as it was.
+    /// The path with the most layers: the original backups.
     finest: PathStep,
-    /// The way with the fewest, which a restore takes.
+    /// The path with the fewest layers, which a restore uses.
     shortest: PathStep,
 }
 
-/// The last step of a way from the full to a layer.
+/// The last step of a path from the full to a layer.
 #[derive(Debug, Clone, Copy)]
 struct PathStep {
-    /// The layer before, by its place among the links; `None` for the full.
+    /// The index of the previous layer in `links`; `None` for the full.
     before: Option<usize>,
-    /// Layers on the way, the last one included.
+    /// The number of layers on the path, including the last.
     layers: usize,
 }
 
-/// All layers found under one full. Every layer starts where its parent ended; what does not is set apart as broken, so that
-/// the rest stays restorable.
+/// All layers found under one full. Every layer starts where its parent ended. Layers that do not
+/// are set aside as broken, so that the rest stays restorable.
 ///
-/// Two incrementals may continue the same layer, when two jobs ran at once: then there is more than one line, and the main
-/// one is that with the latest end. And a layer may stand for several others, which a compaction merged into it: then there is more than
-/// one way to the same end. The main line is made of the layers that were merged.
+/// If two jobs ran concurrently, two incrementals may share a parent. The chain then has several
+/// lines, and the main line is the one with the latest end. A compacted layer stands for several
+/// others, so several paths may lead to the same end. The main line consists of the original
+/// layers.
 #[derive(Debug, Clone)]
 pub struct Chain {
     /// Sorted by end, then by start; the full is the first.
@@ -63,7 +64,7 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// Puts the layers of one full in order.
+    /// Orders the layers of one full into a chain.
     ///
     /// # Errors
     /// `NotFound` if there is no full among them, `Corrupted` if there is more than one.
@@ -71,7 +72,8 @@ impl Chain {
         Self::assemble_with(layers, Vec::new())
     }
 
-    /// [`Chain::assemble`], with layers whose manifests cannot be used: they and what stands on them are broken, the rest is not.
+    /// Like [`Chain::assemble`], but also takes layers with unusable manifests. Only they and the
+    /// layers that depend on them are broken.
     ///
     /// # Errors
     /// As [`Chain::assemble`].
@@ -116,7 +118,7 @@ impl Chain {
             line: Vec::new(),
             broken: damaged,
         };
-        // A parent ends before its child, so that one pass in the order of ends finds every parent placed.
+        // A parent ends before its child, so one pass in order of end places every parent first.
         for layer in rest {
             let parent = chain.find_parent(&layer.manifest);
             match chain.ways_to(&layer.manifest, parent) {
@@ -134,34 +136,35 @@ impl Chain {
         Ok(chain)
     }
 
-    /// The layers of the main line, oldest first.
+    /// Returns the layers of the main line, oldest first.
     pub fn layers(&self) -> impl DoubleEndedIterator<Item = &Layer> + '_ {
         self.line
             .iter()
             .filter_map(|at| self.links.get(*at).map(|link| &link.layer))
     }
 
-    /// Every sound layer, side lines included, sorted by end.
+    /// Returns every usable layer, including side lines, sorted by end.
     pub fn all_layers(&self) -> impl DoubleEndedIterator<Item = &Layer> + '_ {
         self.links.iter().map(|link| &link.layer)
     }
 
-    /// Layers that fit nowhere, with what is wrong about each.
+    /// Returns the layers that do not fit the chain, each with its error.
     #[must_use]
     pub fn broken(&self) -> &[(LayerPath, Fault)] {
         &self.broken
     }
 
-    /// The newest layer of the main line, which an incremental continues.
+    /// Returns the newest layer of the main line, which the next incremental continues.
     #[must_use]
     pub fn last(&self) -> Option<&Layer> {
         self.layers().next_back()
     }
 
-    /// Whether the chain is contiguous (invariant C4): every layer starts where its parent ended.
+    /// Checks that the chain is contiguous (invariant C4): every layer starts where its parent
+    /// ended.
     ///
     /// # Errors
-    /// The first breach.
+    /// The first violation.
     pub fn check_contiguous(&self) -> Result<(), Fault> {
         match self.broken.first() {
             None => Ok(()),
@@ -234,7 +237,8 @@ fn members(manifest: &Manifest) -> impl Iterator<Item = &MemberName> + '_ {
     manifest.members.iter().map(|member| &member.name)
 }
 
-/// A layer's time as errors show it: RFC 3339, with the exact position where the time alone would not be it.
+/// Formats a layer's time for errors: RFC 3339, plus the exact position if the logical counter is
+/// not zero.
 fn show(at: Hlc) -> String {
     if at.logical == 0 {
         at.wall.to_string()

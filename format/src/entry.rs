@@ -1,11 +1,11 @@
-//! Row versions as files hold them.
+//! Row versions, as stored in files.
 
 use bytes::Bytes;
 use holdfast_types::Position;
 use std::cmp::Ordering;
 use std::fmt;
 
-/// What a row version says.
+/// The content of a row version.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Change {
     /// The row has this content.
@@ -21,12 +21,12 @@ pub struct Entry {
     pub key: Bytes,
     /// When this version was committed.
     pub position: Position,
-    /// What it says.
+    /// The new content, or a deletion.
     pub change: Change,
 }
 
 impl Change {
-    /// The content, unless the row was deleted.
+    /// Returns the content, or `None` if the row was deleted.
     #[must_use]
     pub fn value(&self) -> Option<&Bytes> {
         match self {
@@ -37,14 +37,14 @@ impl Change {
 }
 
 impl Entry {
-    /// Bytes of key and value before any encoding.
+    /// Returns the unencoded length of key and value, in bytes.
     #[must_use]
     pub fn logical_len(&self) -> usize {
         let value = self.change.value().map_or(0, Bytes::len);
         self.key.len().saturating_add(value)
     }
 
-    /// The order of entries in files and streams: key ascending, then position descending.
+    /// Compares entries in the order of files and streams: key ascending, then position descending.
     #[must_use]
     pub fn file_order(&self, other: &Self) -> Ordering {
         order(&self.key, self.position, &other.key, other.position)
@@ -62,7 +62,7 @@ pub(crate) fn order(
 }
 
 impl fmt::Debug for Change {
-    /// Row values never reach a log.
+    /// Omits the value, so that row data is never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Put(value) => write!(f, "Put({} bytes)", value.len()),
@@ -72,7 +72,7 @@ impl fmt::Debug for Change {
 }
 
 impl fmt::Debug for Entry {
-    /// Keys never reach a log.
+    /// Omits the key, so that keys are never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

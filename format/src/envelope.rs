@@ -1,9 +1,14 @@
-//! The framing between what a writer produced and what the store keeps: nothing, or encryption.
+//! The optional encryption between a writer's output and the stored object.
 //!
-//! Purpose: objects that nobody reads, and nobody changes unnoticed, without the chain's key. Invariants: an object opens under its own
-//! path in the collection only, and whole or not at all; no key and nonce are ever used for two contents, whatever is repeated after
-//! whichever crash, because the key of an object follows from its content ([`DataKey::salt`]); so sealing is deterministic, and racing
-//! writers of one object write the same bytes. Concurrency: none; values are shared by cloning. Crash consistency: none of its own.
+//! Without the chain's key, an encrypted object cannot be read, or changed undetected.
+//!
+//! # Invariants
+//! * An object decrypts only under its own path in the collection, and whole or not at all.
+//! * A key and nonce are never used for two contents, even on a retry after a crash, because an
+//!   object's key is derived from its content ([`DataKey::salt`]).
+//! * Encryption is therefore deterministic: racing writers of one object write the same bytes.
+//!
+//! Values are shared by cloning. The module has no concurrency or durable state of its own.
 
 mod data_key;
 mod frame;
@@ -18,31 +23,33 @@ use holdfast_types::{ByteCount, Digest, ErrorCode, Fault};
 
 use self::frame::{CHUNK, HEAD_LENGTH, MAGIC, STORED_CHUNK};
 
-/// How the objects of a chain are framed. Every object but pointers, claims and key info passes through it on its way in and out.
+/// The framing of a chain's objects. It applies to all objects except pointers, claims and key
+/// info.
 ///
-/// Lengths and digests in manifests speak of *stored* bytes, so that objects can be verified without any key.
+/// Lengths and digests in manifests refer to *stored* bytes, so objects can be verified without a
+/// key.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub enum Envelope {
-    /// Stored as produced.
+    /// Not encrypted.
     #[default]
     Clear,
-    /// Encrypted with keys that follow from this one.
+    /// Encrypted with keys derived from this one.
     Sealed(DataKey),
 }
 
 impl Envelope {
-    /// Whether objects are encrypted.
+    /// Returns whether objects are encrypted.
     #[must_use]
     pub fn is_sealed(&self) -> bool {
         matches!(self, Self::Sealed(_))
     }
 
-    /// Frames an object, given as its bytes in pieces and their digest. `path` is its key in the collection, to which an encrypting envelope
-    /// binds the content. The same arguments give the same bytes.
+    /// Frames an object, given its bytes in pieces and their digest. Encryption binds the content
+    /// to `path`, the object's key in the collection. The output is deterministic.
     ///
     /// # Errors
-    /// None for [`Envelope::Clear`]; `Internal` for an object beyond the cipher's limits.
+    /// None for [`Envelope::Clear`]; `Internal` if the object exceeds the cipher's limits.
     pub fn seal(
         &self,
         path: &str,
@@ -59,10 +66,11 @@ impl Envelope {
         }
     }
 
-    /// Takes the frame off a whole object.
+    /// Returns the content of a whole stored object.
     ///
     /// # Errors
-    /// `Corrupted` if the frame is damaged, `FailedPrecondition` if it is an encrypted object and no key was given.
+    /// `Corrupted` if the frame is damaged, `FailedPrecondition` if the object is encrypted and no
+    /// key was given.
     pub fn open(&self, path: &str, mut stored: Bytes) -> Result<Bytes, Fault> {
         match self {
             Self::Clear if stored.starts_with(MAGIC) => Err(needs_key(path)),
@@ -77,7 +85,8 @@ impl Envelope {
         }
     }
 
-    /// How many bytes at an object's start must be read before parts of it can be opened; a shorter object is read whole.
+    /// Returns how many leading bytes must be read before parts of an object can be opened. A
+    /// shorter object is read whole.
     #[must_use]
     pub fn start_length(&self) -> u64 {
         match self {
@@ -86,12 +95,12 @@ impl Envelope {
         }
     }
 
-    /// What it takes to open parts of an object with this stored length, out of its first bytes ([`Envelope::start_length`]); and the
-    /// content that is in them.
+    /// Parses an object's first bytes ([`Envelope::start_length`]), given its stored length.
+    /// Returns the frame for opening other parts, and the content of those first bytes.
     ///
     /// # Errors
-    /// `Corrupted` if it is no encrypted object of this chain, or of a length that none has, or was changed; `Unsupported` for another version
-    /// of the framing.
+    /// `Corrupted` if the object is not encrypted for this chain, has an impossible length, or was
+    /// changed. `Unsupported` for another version of the framing.
     pub fn open_start(
         &self,
         path: &str,
@@ -121,14 +130,14 @@ impl Envelope {
         }
     }
 
-    /// Whether bytes start as those of an encrypted object do.
+    /// Returns whether the bytes start like an encrypted object.
     #[must_use]
     pub fn looks_sealed(stored: &[u8]) -> bool {
         stored.starts_with(MAGIC)
     }
 }
 
-/// The error for an encrypted object that is read without a key.
+/// Builds the error for an encrypted object that is read without a key.
 fn needs_key(path: &str) -> Fault {
     Fault::new(
         ErrorCode::FailedPrecondition,

@@ -1,4 +1,5 @@
-//! What files with an index have in common: a header, blocks with checksums, a footer that describes them, a trailer that seals it.
+//! The common layout of indexed files: a header, blocks with checksums, a footer that describes
+//! them, and a trailer with a digest.
 
 use holdfast_types::{Digest, ErrorCode, Fault, Hasher};
 use std::ops::Range;
@@ -9,21 +10,21 @@ use crate::wire::{Decoder, Encoder, corrupted};
 pub(crate) const HEADER_LENGTH: u64 = 16;
 /// Length of the trailer.
 pub(crate) const TRAILER_LENGTH: u64 = 56;
-/// The largest footer.
+/// The maximum length of a footer.
 const MAX_FOOTER_LENGTH: usize = 64 << 20;
 /// Bytes of the trailer that its digest covers: all before the digest.
 const SEALED_LENGTH: usize = 16;
 
-/// One kind of such files.
+/// The description of one kind of indexed file.
 #[derive(Debug)]
 pub(crate) struct FileForm {
-    /// How error messages name such a file.
+    /// The name of this kind of file in error messages.
     pub(crate) what: &'static str,
-    /// Its first bytes. The carriage return shows transfers that mangle line ends.
+    /// The first bytes. The carriage return detects transfers that change line endings.
     pub(crate) header_magic: &'static [u8; 8],
     /// Its last bytes.
     pub(crate) trailer_magic: &'static [u8; 8],
-    /// The newest version of it that this build reads; it reads all before.
+    /// The newest version that this build reads. It also reads all earlier ones.
     pub(crate) newest: u16,
 }
 
@@ -32,7 +33,7 @@ pub(crate) struct FileForm {
 pub(crate) struct Trailer {
     /// The footer's bytes in the file.
     pub(crate) footer: Range<u64>,
-    /// The version that the file is of.
+    /// The file's format version.
     pub(crate) version: u16,
     bytes: [u8; TRAILER_LENGTH as usize],
 }
@@ -56,7 +57,7 @@ impl FileForm {
         .hint("use the version of holdfast that wrote it, or a newer one"))
     }
 
-    /// Reads the trailer: the last bytes of `tail`, which are the last of a file of `length` bytes.
+    /// Parses the trailer. `tail` holds the last bytes of a file of `length` bytes.
     pub(crate) fn parse_trailer(&self, tail: &[u8], length: u64) -> Result<Trailer, Fault> {
         let Some(bytes) = tail.last_chunk::<{ TRAILER_LENGTH as usize }>() else {
             return Err(self.damaged("it is too short"));
@@ -85,7 +86,8 @@ impl FileForm {
         })
     }
 
-    /// Checks the digest that the trailer holds of header, footer and itself, and gives the four bytes of the header that are the file's own.
+    /// Checks the trailer's digest over header, footer and trailer. Returns the four header bytes
+    /// that are specific to the kind of file.
     pub(crate) fn open(
         &self,
         header: &[u8],
@@ -128,14 +130,14 @@ impl FileForm {
         .hint("use a newer version of holdfast")
     }
 
-    /// A header; the last four bytes are the file's own.
+    /// Encodes a header. `own` holds the four bytes that are specific to the kind of file.
     pub(crate) fn header(&self, version: u16, own: [u8; 4]) -> Vec<u8> {
         let mut header = Encoder::default();
         header.raw(self.header_magic).u16(version).u16(0).raw(&own);
         header.0
     }
 
-    /// The trailer of a file with this header, and this footer at this offset.
+    /// Encodes the trailer for the given header, and the footer at `offset`.
     ///
     /// # Errors
     /// `Unsupported` if the footer is too long.
@@ -169,7 +171,7 @@ impl FileForm {
 /// How bytes are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Codec {
-    /// As they are.
+    /// Uncompressed.
     Raw,
     /// One zstd frame.
     Zstd,
@@ -192,10 +194,10 @@ impl Codec {
     }
 }
 
-/// The compressor for a level.
+/// Creates a compressor for a level.
 ///
 /// # Errors
-/// `InvalidArgument` if zstd refuses the level.
+/// `InvalidArgument` if zstd rejects the level.
 pub(crate) fn compressor(level: i32) -> Result<zstd::bulk::Compressor<'static>, Fault> {
     zstd::bulk::Compressor::new(level).map_err(|error| {
         Fault::new(
@@ -205,7 +207,7 @@ pub(crate) fn compressor(level: i32) -> Result<zstd::bulk::Compressor<'static>, 
     })
 }
 
-/// The checksum of a block: the first half of its BLAKE3 digest.
+/// Returns a block's checksum: the first half of its BLAKE3 digest.
 pub(crate) fn checksum(stored: &[u8]) -> [u8; 16] {
     let mut half = [0u8; 16];
     half.iter_mut()

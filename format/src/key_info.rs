@@ -1,6 +1,7 @@
-//! The key info object: which keys open a chain, and the chain's data key wrapped by each of them.
+//! The key info object: the keys that open a chain, and the chain's data key wrapped by each.
 //!
-//! It is never encrypted, holds no key that is not wrapped, and is written once: a change is another object with the next number.
+//! The object is never encrypted and holds only wrapped keys. It is immutable: a change writes a
+//! new object with the next number.
 
 use bytes::Bytes;
 use holdfast_types::{Digest, ErrorCode, Fault, KeyId};
@@ -13,9 +14,9 @@ use crate::wire::{Decoder, Encoder, corrupted};
 const MAGIC: &[u8; 8] = b"HFKEYS\r\n";
 const VERSION: u16 = 1;
 const WHAT: &str = "a key info object";
-/// The longest label.
+/// The maximum length of a label.
 const MAX_LABEL: usize = 2048;
-/// The longest wrapped key: an RSA ciphertext is far below.
+/// The maximum length of a wrapped key, far above that of an RSA ciphertext.
 const MAX_WRAPPED: usize = 8192;
 const SALT_LENGTH: usize = 16;
 const SEAL_LENGTH: usize = 32;
@@ -23,10 +24,10 @@ const DIGEST_LENGTH: usize = 32;
 const KDF_ARGON2ID: u8 = 1;
 const KDF_PBKDF2: u8 = 2;
 
-/// What wraps a data key.
+/// The kind of key that wraps a data key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WrapKind {
-    /// A key that follows from a passphrase.
+    /// A key derived from a passphrase.
     Passphrase,
     /// AWS KMS.
     Aws,
@@ -63,14 +64,14 @@ impl fmt::Display for WrapKind {
     }
 }
 
-/// How a key follows from a passphrase.
+/// The function that derives a key from a passphrase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kdf {
     /// Argon2id, version 1.3.
     Argon2id {
         /// KiB of memory.
         memory_kib: u32,
-        /// Passes over it.
+        /// The number of passes over the memory.
         passes: u32,
         /// Lanes.
         lanes: u32,
@@ -83,20 +84,21 @@ pub enum Kdf {
 }
 
 impl Kdf {
-    /// The usual one: Argon2id with 64 MiB and three passes.
+    /// The default: Argon2id with 64 MiB and three passes.
     pub const ARGON2ID: Self = Self::Argon2id {
         memory_kib: 64 << 10,
         passes: 3,
         lanes: 1,
     };
-    /// For those who may use nothing else: PBKDF2-SHA256 with 600,000 iterations.
+    /// PBKDF2-SHA256 with 600,000 iterations, for users who may not use anything else.
     pub const PBKDF2: Self = Self::Pbkdf2Sha256 {
         iterations: 600_000,
     };
-    /// The most that a reader spends on a passphrase, whatever an object asks for: 1 GiB, 16 passes, 16 lanes; 10,000,000 iterations.
+    /// The maximum cost that a reader accepts from an object: 1 GiB, 16 passes and 16 lanes, or
+    /// 10,000,000 iterations.
     const MOST: (u32, u32, u32, u32) = (1 << 20, 16, 16, 10_000_000);
 
-    /// Whether a reader may spend what is asked for.
+    /// Returns whether the parameters are within a reader's limits.
     fn is_within_bounds(&self) -> bool {
         let (most_memory, most_passes, most_lanes, most_iterations) = Self::MOST;
         match *self {
@@ -131,18 +133,18 @@ impl fmt::Display for Kdf {
 /// A data key, wrapped by one of the keys that open it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyWrap {
-    /// By what.
+    /// The kind of the wrapping key.
     pub kind: WrapKind,
-    /// By which, for people and to find it again: without anything that is secret.
+    /// Identifies the wrapping key, for display and lookup. Contains no secret.
     pub label: String,
-    /// Of a passphrase: how the wrapping key follows from it, and the salt.
+    /// The derivation function and salt, for a passphrase.
     pub kdf: Option<(Kdf, [u8; SALT_LENGTH])>,
-    /// The wrapped key, in the wrapper's own form.
+    /// The wrapped key, in the wrapper's own format.
     pub wrapped: Bytes,
 }
 
 impl KeyWrap {
-    /// By what a wrap is named on a command line: eight hexadecimal digits.
+    /// Returns the wrap's id for the command line: eight hexadecimal digits.
     #[must_use]
     pub fn id(&self) -> String {
         let digest = Digest::of(&self.wrapped);
@@ -224,26 +226,26 @@ impl KeyWrap {
     }
 }
 
-/// What is known of a chain's keys. See the module.
+/// The wraps of a chain's data key. A change writes a new object with the next number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyInfo {
-    /// The data key that all wraps hold.
+    /// The id of the data key that all wraps hold.
     pub key: KeyId,
     /// The directory of the chain's full.
     pub full: String,
-    /// Info objects of a chain count from 1; the highest number counts.
+    /// The sequence number within the chain, from 1. The object with the highest number is current.
     pub number: u32,
     /// The wraps. Any one is enough.
     pub wraps: Vec<KeyWrap>,
-    /// Proof that whoever wrote it had the data key.
+    /// Proof that the writer had the data key.
     signature: [u8; SEAL_LENGTH],
 }
 
 impl KeyInfo {
-    /// The most wraps that a chain has.
+    /// The maximum number of wraps in a chain.
     pub const MAX_WRAPS: usize = 64;
 
-    /// What is to be said of a chain's key.
+    /// Creates and signs the key info for a chain.
     ///
     /// # Errors
     /// `InvalidArgument` if there are no wraps, too many, or one that is too long.
@@ -274,7 +276,7 @@ impl KeyInfo {
         Ok(info)
     }
 
-    /// Everything before the signature.
+    /// Encodes everything before the signature.
     fn signed(&self) -> Result<Vec<u8>, Fault> {
         let mut out = Encoder::default();
         out.raw(MAGIC)
@@ -287,7 +289,7 @@ impl KeyInfo {
         Ok(out.0)
     }
 
-    /// The object's bytes.
+    /// Encodes the object.
     ///
     /// # Errors
     /// As [`KeyInfo::new`].
@@ -299,7 +301,8 @@ impl KeyInfo {
         Ok(out.finish())
     }
 
-    /// Reads an object. Whether it is the chain's own says [`KeyInfo::check`], once the key is known.
+    /// Decodes an object. Once the key is unwrapped, [`KeyInfo::check`] verifies that the object
+    /// belongs to the chain.
     ///
     /// # Errors
     /// `Corrupted`, or `Unsupported` for another version.
@@ -340,10 +343,10 @@ impl KeyInfo {
         })
     }
 
-    /// Whether a key that was unwrapped is the one that this object speaks of, and wrote it.
+    /// Checks that an unwrapped key matches this object's key id and signature.
     ///
     /// # Errors
-    /// `Corrupted` if not: somebody made the object of parts of others.
+    /// `Corrupted` if it does not, which means that the object was assembled from parts of others.
     pub fn check(&self, key: &DataKey) -> Result<(), Fault> {
         let signed = self.signed()?;
         if key.id() == self.key && key.is_signed(&signed, &self.signature) {
@@ -370,7 +373,7 @@ impl fmt::Display for KeyInfoName {
 impl FromStr for KeyInfoName {
     type Err = Fault;
 
-    /// Reads the one spelling of a name; anything else is an error.
+    /// Parses a name. Accepts only the canonical spelling.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let number = text.strip_suffix(".hfk").and_then(|text| text.parse().ok());
         let name = number.filter(|number| *number > 0).map(Self);

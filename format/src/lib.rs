@@ -1,9 +1,15 @@
-//! What a Holdfast collection consists of, as pure bytes: span files, tuple files, catalog files, parts, manifests, the rules of a chain, and the merge of
-//! its layers; and their encryption. No I/O, no clock, no async. `docs/FORMAT.md` describes every byte.
+//! The storage format of a Holdfast collection: span files, tuple files, catalog files, parts,
+//! manifests, the rules of a chain, the merging of layers, and encryption. `docs/FORMAT.md`
+//! describes every byte.
 //!
-//! Purpose: bytes in, values out, and back. Invariants: a reader checks every digest before it believes a byte, bounds every
-//! length by what is really there, and never panics on hostile input; writers are deterministic. Concurrency: none; every value
-//! belongs to one task. Crash consistency: nothing here is durable by itself; a layer exists when its manifest does.
+//! The crate only converts between bytes and values. It has no I/O, clock, async or concurrency:
+//! every value belongs to one task. It makes nothing durable; a layer exists once its manifest
+//! does.
+//!
+//! # Invariants
+//! * A reader checks every digest before it trusts a byte, bounds every length by the actual input,
+//!   and never panics on hostile input.
+//! * Writers are deterministic.
 
 #![warn(missing_debug_implementations)]
 #![cfg_attr(
@@ -49,8 +55,8 @@ pub use tuple_file::{
     TupleFileWriter, TupleIndex, TupleRow, TupleRows, TupleTail,
 };
 
-/// The longest key that the format holds, in bytes.
+/// The maximum length of a key, in bytes.
 pub const MAX_KEY_LENGTH: usize = 1 << 20;
 
-/// The longest value that the format holds, in bytes.
+/// The maximum length of a value, in bytes.
 pub const MAX_VALUE_LENGTH: usize = 1 << 30;

@@ -1,4 +1,4 @@
-//! The manifest: the immutable list of all that a layer consists of, and its commit point.
+//! The manifest: the immutable list of a layer's contents, and its commit point.
 
 mod codec;
 
@@ -9,33 +9,35 @@ use holdfast_types::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One relation as a layer holds it.
+/// A relation in a layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LayerRelation {
     /// The relation as of the layer's end, or, in a layer with history, as of its drop.
     pub relation: Relation,
-    /// Whether the layer holds the relation from its beginning, so that older layers have no say in it. Always so in a full.
+    /// Whether the layer holds the relation from its beginning, so that older layers are irrelevant
+    /// to it. Always true in a full.
     pub introduced: bool,
 }
 
-/// One member as a layer holds it.
+/// A member in a layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ManifestMember {
-    /// Its name. File lists number members by their place in [`Manifest::members`].
+    /// The member's name. File lists refer to members by their index in [`Manifest::members`].
     pub name: MemberName,
-    /// Where it was.
+    /// The member's locality at the time of the backup.
     pub locality: Locality,
-    /// What was read of its history.
+    /// The range of its history that was read.
     pub window: Window,
-    /// Of a member whose positions hold no time: by the clock, everything up to here is in the layer. Its databases end one after
-    /// another, the last one not after [`Manifest::end`]. `None`: everything up to that end is.
+    /// For a member whose positions carry no time, the clock time up to which the layer is
+    /// complete. Its databases end one after another, the last no later than [`Manifest::end`].
+    /// `None` means complete up to that end.
     pub complete_until: Option<Hlc>,
-    /// Its relations, sorted by id. With history also those that were dropped in the window.
+    /// Its relations, sorted by id. With history, includes those dropped in the window.
     pub relations: Vec<LayerRelation>,
 }
 
 impl ManifestMember {
-    /// A relation by its id.
+    /// Looks up a relation by id.
     #[must_use]
     pub fn relation(&self, id: RelationId) -> Option<&LayerRelation> {
         let place = (self.relations).binary_search_by_key(&id, |held| held.relation.id);
@@ -43,7 +45,7 @@ impl ManifestMember {
     }
 }
 
-/// What a layer amounts to.
+/// The totals of a layer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LayerTotals {
     /// Row versions.
@@ -56,7 +58,8 @@ pub struct LayerTotals {
     pub objects: u64,
 }
 
-/// A part of the layer's file list: an object of its own, so that lists of any length are streamed.
+/// A part of the layer's file list. Each part is a separate object, so that lists of any length can
+/// be streamed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartRef {
     /// Its name under the layer's `parts/`.
@@ -65,13 +68,14 @@ pub struct PartRef {
     pub length: ByteCount,
     /// Digest of the stored bytes.
     pub digest: Digest,
-    /// Objects that it lists.
+    /// The number of objects that it lists.
     pub entries: u64,
-    /// The store that it and all that it lists are in: 0 for the default one, otherwise a place in [`Manifest::tiers`], counted from 1.
+    /// The store of the part and of its objects: 0 for the default store, otherwise a 1-based index
+    /// into [`Manifest::tiers`].
     pub store: u16,
 }
 
-/// All that a layer consists of. Its bytes are a pure function of its fields.
+/// The description of a layer. Its encoding is a pure function of its fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
     /// The cluster that wrote it.
@@ -80,36 +84,40 @@ pub struct Manifest {
     pub job: JobId,
     /// The source that was read.
     pub source: SourceName,
-    /// Its kind.
+    /// The source's kind.
     pub kind: SourceKind,
-    /// Where the layer is.
+    /// The layer's path in the collection.
     pub path: LayerPath,
     /// The layer that this one continues; `None` for a full.
     pub parent: Option<ParentLayer>,
-    /// What was asked for.
+    /// The requested target.
     pub target: Target,
-    /// Databases that are held whole as of the end, sorted: later layers may gain or lose their tables.
+    /// The databases that are held whole as of the end, sorted. Their tables may be created or
+    /// dropped in later layers.
     pub complete: Vec<DatabaseName>,
-    /// Inclusive end of the layer, by which it is named.
+    /// The inclusive end of the layer, which also names it.
     pub end: Hlc,
     /// Whether every version since the start is kept.
     pub history: bool,
-    /// With history: instants after this one are restorable; `None` means since the start (a full: none but the end).
+    /// With history, instants after this one are restorable. `None` means since the layer's start;
+    /// in a full, only the end.
     pub revision_start: Option<Hlc>,
     /// The members, in task order.
     pub members: Vec<ManifestMember>,
-    /// What it amounts to.
+    /// The layer's totals.
     pub totals: LayerTotals,
     /// The file list, in order.
     pub parts: Vec<PartRef>,
-    /// The tiers whose members' data is in stores of their own, numbered from 1; empty if all is in the default store.
+    /// The tiers that have their own stores, numbered from 1. Empty if all data is in the default
+    /// store.
     pub tiers: Vec<Tier>,
     /// Recorded options of the backup, by name. They only inform: a restore does not need them.
     pub options: BTreeMap<String, String>,
 }
 
 impl Manifest {
-    /// The number of the store that holds the data of a member in this place: that of its most specific tier that has one, otherwise 0.
+    /// Returns the number of the store for a member in this locality: that of the most specific
+    /// matching tier, or 0.
     #[must_use]
     pub fn store_of(&self, place: &Locality) -> u16 {
         let found = place.most_specific(self.tiers.iter());
@@ -117,25 +125,27 @@ impl Manifest {
         number.unwrap_or(0)
     }
 
-    /// Exclusive start of the layer; `None` for a full.
+    /// Returns the exclusive start of the layer, or `None` for a full.
     #[must_use]
     pub fn start(&self) -> Option<Hlc> {
         self.parent.as_ref().map(|parent| parent.end)
     }
 
-    /// Whether the layer heads a chain.
+    /// Returns whether the layer starts a chain.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.parent.is_none()
     }
 
-    /// Whether a database is held whole, so that it can be restored and continued as one.
+    /// Returns whether a database is held whole, so that it can be restored and continued as a
+    /// unit.
     #[must_use]
     pub fn holds_complete(&self, database: &str) -> bool {
         self.complete.iter().any(|held| held == database)
     }
 
-    /// What the layer was made without on a member though it was asked for, each with why: databases, and tables of others.
+    /// Returns the requested databases and tables that the layer skipped on a member, each with the
+    /// reason.
     #[must_use]
     pub fn missing_on(&self, member: &ManifestMember) -> Vec<(TableName, String)> {
         let relations = member.relations.iter().map(|held| &held.relation);
@@ -151,19 +161,19 @@ impl Manifest {
         missing.collect()
     }
 
-    /// Why the layer was made without a database or a table, though it was asked for.
+    /// Returns the reason why the layer skipped a requested database or table.
     #[must_use]
     pub fn why_missing(&self, name: &TableName) -> Option<String> {
         let members = self.members.iter();
         let mut missing = members.flat_map(|member| self.missing_on(member));
-        // A database takes its tables along.
+        // The tables of a missing database are missing too.
         let is_it = |missing: &TableName| {
             missing == name || missing.is_database() && missing.database == name.database
         };
         missing.find_map(|(missing, why)| is_it(&missing).then_some(why))
     }
 
-    /// The part of the target that some member has: the rest cannot be asked for by name.
+    /// Returns the part of the target that some member has. The rest cannot be requested by name.
     #[must_use]
     pub fn held_target(&self) -> Target {
         let relations = self.members.iter().flat_map(|member| &member.relations);
@@ -173,7 +183,7 @@ impl Manifest {
             let is_there = match (name.is_database(), name.is_pattern()) {
                 (true, _) => there.iter().any(|held| held.database == name.database),
                 (false, true) => there.iter().any(|held| name.covers(held)),
-                // There may be tens of thousands.
+                // Use a set lookup: there may be tens of thousands of names.
                 (false, false) => there.contains(name),
             };
             is_there || self.why_missing(name).is_none()
@@ -192,7 +202,8 @@ impl Manifest {
         }
     }
 
-    /// The time after which every instant up to the end is restorable, in a layer with history.
+    /// Returns the time after which every instant up to the end is restorable, if the layer has
+    /// history.
     #[must_use]
     pub fn history_after(&self) -> Option<Hlc> {
         self.history.then(|| {
@@ -201,8 +212,8 @@ impl Manifest {
         })
     }
 
-    /// The last instant before the end that is restorable in a layer with history: up to here every member has everything. It is the end
-    /// itself if all of them ended there.
+    /// Returns the time up to which every member is complete. In a layer with history, it is the
+    /// last restorable instant before the end. It equals the end if all members ended there.
     #[must_use]
     pub fn history_until(&self) -> Hlc {
         let members = self.members.iter();
@@ -211,7 +222,7 @@ impl Manifest {
             .fold(self.end, Ord::min)
     }
 
-    /// The part of a target without patterns that a member holds: of databases and of tables those that it has.
+    /// Narrows a target without patterns to the databases or tables that a member holds.
     #[must_use]
     pub fn narrow(&self, member: &MemberName, target: &Target) -> Target {
         let found = self.members.iter().find(|held| held.name == *member);

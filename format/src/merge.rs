@@ -8,23 +8,23 @@ use std::fmt;
 
 use crate::entry::{Change, Entry, order};
 
-/// What a [`Merger`] has to say.
+/// The result of one step of a [`Merger`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MergeStep {
     /// The next row, as of the position: a `Put`, unless deletions are kept.
     Row(Entry),
-    /// Nothing can be said before this layer's next entries are fed, or its end.
+    /// The merge needs this layer's next entries, or its end.
     Need(usize),
     /// All layers have ended.
     Done,
 }
 
-/// One layer's entries that were fed and not used.
+/// The entries of one layer that were fed but not yet consumed.
 #[derive(Default)]
 struct Cursor {
     fed: VecDeque<Entry>,
     ended: bool,
-    /// The last entry that was taken, to see that the layer is in order.
+    /// The last consumed entry, for checking the layer's order.
     last: Option<(Bytes, Position)>,
 }
 
@@ -35,7 +35,7 @@ struct HeadEntry {
 }
 
 impl Ord for HeadEntry {
-    /// The heap's greatest comes first: smallest key, then newest position, then newest layer.
+    /// Orders for a max-heap: smallest key first, then newest position, then newest layer.
     fn cmp(&self, other: &Self) -> Ordering {
         let order = self.entry.file_order(&other.entry);
         order.then(self.layer.cmp(&other.layer)).reverse()
@@ -56,10 +56,12 @@ impl PartialEq for HeadEntry {
 
 impl Eq for HeadEntry {}
 
-/// Merges sorted layers: for every key the newest version not after a position, unless that is a deletion.
+/// Merges sorted layers. For every key it returns the newest version at or before a position,
+/// unless that is a deletion.
 ///
-/// Layers are numbered from the newest, 0. The caller asks for steps, and feeds a layer when it is asked to; memory is what it feeds.
-/// Of two versions with one key and position, that of the newer layer wins.
+/// Layers are numbered from the newest, 0. The caller requests steps and feeds a layer on demand,
+/// so its batches determine the memory use. If two versions have the same key and position, the
+/// newer layer wins.
 pub struct Merger {
     cursors: Vec<Cursor>,
     heads: BinaryHeap<HeadEntry>,
@@ -67,9 +69,9 @@ pub struct Merger {
     headless: Vec<usize>,
     as_of: Option<Position>,
     keeps_deletions: bool,
-    /// What positions there are: those of another kind cannot be compared with them.
+    /// The kind of all positions. Positions of different kinds cannot be compared.
     kind: Option<PositionKind>,
-    /// The key that was last decided; its older versions are passed over.
+    /// The last key that was decided. Its older versions are skipped.
     decided: Option<Bytes>,
 }
 
@@ -83,7 +85,7 @@ impl fmt::Debug for Merger {
 }
 
 impl Merger {
-    /// A merge of so many layers, as of a position (`None`: of everything).
+    /// Creates a merge of `layers` layers as of a position, or of all versions for `None`.
     #[must_use]
     pub fn new(layers: usize, as_of: Option<Position>) -> Self {
         Self {
@@ -97,34 +99,34 @@ impl Merger {
         }
     }
 
-    /// The same with deletions, for what is made of the layers stands on older ones.
+    /// Keeps deletions in the output, for a merged layer that will be applied on top of older ones.
     #[must_use]
     pub fn keeping_deletions(mut self) -> Self {
         self.keeps_deletions = true;
         self
     }
 
-    /// Gives a layer its next entries, in file order. Batches may be of any size, also empty.
+    /// Supplies a layer's next entries, in file order. A batch may have any size, even zero.
     pub fn feed(&mut self, layer: usize, entries: Vec<Entry>) {
         if let Some(cursor) = self.cursors.get_mut(layer) {
             cursor.fed.extend(entries);
         }
     }
 
-    /// Says that a layer has no more entries than were fed.
+    /// Marks the end of a layer's input.
     pub fn end(&mut self, layer: usize) {
         if let Some(cursor) = self.cursors.get_mut(layer) {
             cursor.ended = true;
         }
     }
 
-    /// The next row, or what is needed to find it.
+    /// Returns the next row, or the layer that must be fed first.
     ///
     /// # Errors
-    /// `Corrupted` if a layer is out of order, or has positions of another kind than the rest.
+    /// `Corrupted` if a layer is out of order, or its kind of position differs from the others.
     pub fn step(&mut self) -> Result<MergeStep, Fault> {
         loop {
-            // Only layers whose head was used have to be looked at: a row costs the logarithm of the number of layers.
+            // Advance only the layers whose head was consumed, so that a row costs O(log layers).
             while let Some(layer) = self.headless.last().copied() {
                 if !self.advance(layer)? {
                     return Ok(MergeStep::Need(layer));
@@ -144,7 +146,8 @@ impl Merger {
         }
     }
 
-    /// Puts a layer's first usable entry into the heap. `false` if the layer has to be fed for that.
+    /// Pushes a layer's first usable entry onto the heap. Returns `false` if the layer must be fed
+    /// first.
     fn advance(&mut self, layer: usize) -> Result<bool, Fault> {
         let Some(cursor) = self.cursors.get_mut(layer) else {
             return Ok(true);
@@ -206,7 +209,7 @@ mod tests {
         }
     }
 
-    /// All versions of a history, cut into layers: newest layer first.
+    /// Splits all versions of a history into layers, newest first.
     fn layers(
         history: &BTreeMap<(u8, u64), Option<u8>>,
         bounds: &[u64],
@@ -286,7 +289,7 @@ mod tests {
             batch in 1..9usize,
         ) {
             let originals = layers(&history, &bounds, keep_all);
-            // The oldest, the full, is never merged; numbers go from the newest.
+            // The oldest layer is the full, which is never merged. Indices count from the newest.
             let first = first.min(originals.len() - 3);
             let until = (first + count).min(originals.len() - 1);
             let merged = &originals[first..until];
@@ -294,7 +297,7 @@ mod tests {
             prop_assert!(one.is_sorted_by(|a, b| a.key < b.key), "final rows only");
             let mut compacted = originals.clone();
             compacted.splice(first..until, [one]);
-            // Any instant that lies in a layer after those that were merged, or at their end.
+            // Choose an instant at the end of the merged layers, or in a later layer.
             let mut cuts = bounds.clone();
             cuts.sort_unstable();
             let end = cuts.iter().rev().nth(first.wrapping_sub(1)).map_or(60, |next| next - 1);

@@ -1,7 +1,8 @@
-//! Parts: the file list of a layer, written and read as a stream of digested blocks.
+//! Parts: the file list of a layer, written and read as a stream of blocks with digests.
 //!
-//! Parts are not compressed: two leaders that write one part, perhaps with different versions of a compressor, must write the same
-//! bytes. Prefix compression against the entry before does most of the work anyway.
+//! Parts are not compressed, because two leaders must write the same bytes even with different
+//! versions of a compressor. Prefix compression against the previous entry gives most of the
+//! benefit anyway.
 
 use bytes::Bytes;
 use holdfast_types::{
@@ -22,43 +23,45 @@ const FRAME_LENGTH: usize = 8;
 const DIGEST_LENGTH: usize = 32;
 /// Bytes after which a block is closed.
 const BLOCK_SIZE: usize = 64 << 10;
-/// The longest block that is read: one entry with two keys of maximal length, and more.
+/// The maximum block length that a reader accepts. It fits an entry with two keys of maximum
+/// length, with space to spare.
 const MAX_BLOCK_LENGTH: usize = 4 << 20;
-/// The longest object name.
+/// The maximum length of an object name.
 const MAX_NAME: usize = 1024;
 const KIND_ROWS: u8 = 1;
 const KIND_TUPLES: u8 = 2;
 const KIND_CATALOG: u8 = 3;
 const WHAT: &str = "a part of a file list";
 
-/// One object of a layer, and what it holds.
+/// One object of a layer, and the range that it holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ManifestEntry {
-    /// The member, by its place in the manifest's list.
+    /// The member's index in the manifest.
     pub member: u16,
-    /// The relation, as the member numbers it.
+    /// The relation's id on the member.
     pub relation: RelationId,
-    /// The keys that the object speaks of: within this range and the layer's window it holds all there is. A span is covered by
-    /// the ranges of its objects without gap or overlap. Of a tuple file it is no range of keys, but the range of its relation that was
-    /// read, in the source's terms. Several objects of one range hold it together.
+    /// The key range of the object, which holds all data within this range and the layer's window.
+    /// The ranges of a span's objects cover it without gap or overlap. For a tuple file, this is
+    /// the range of the relation that was read, in the source's terms. Several objects may share
+    /// one range, and then hold its data together.
     pub range: KeyRange,
     /// The object.
     pub object: ObjectRef,
 }
 
-/// What a finished part amounts to.
+/// The totals of a finished part.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartSummary {
     /// Length of the part.
     pub length: ByteCount,
     /// Digest of its bytes.
     pub digest: Digest,
-    /// Objects that it lists.
+    /// The number of objects that it lists.
     pub entries: u64,
 }
 
 impl PartSummary {
-    /// The part as the manifest names it, in the default store.
+    /// Returns the part's reference for the manifest, in the default store.
     #[must_use]
     pub fn part_ref(&self, name: impl Into<String>) -> PartRef {
         PartRef {
@@ -71,14 +74,14 @@ impl PartSummary {
     }
 }
 
-/// The previous entry of the block, which an entry is coded against.
+/// The previous entry of the block, which the next entry is encoded against.
 #[derive(Debug, Default)]
 struct PreviousEntry {
     name: String,
     end: Bytes,
 }
 
-/// Writes a part; holds one block and what the caller has not taken.
+/// Writes a part. Buffers one block and the output that the caller has not taken.
 #[derive(Debug)]
 pub struct PartWriter {
     block: Encoder,
@@ -97,7 +100,7 @@ impl Default for PartWriter {
 }
 
 impl PartWriter {
-    /// An empty part.
+    /// Starts an empty part.
     #[must_use]
     pub fn new() -> Self {
         let mut writer = Self {
@@ -159,18 +162,18 @@ impl PartWriter {
         Ok(())
     }
 
-    /// The bytes that are finished and were not taken yet.
+    /// Takes the finished bytes that have not been taken yet.
     pub fn take(&mut self) -> Bytes {
         std::mem::take(&mut self.ready).into()
     }
 
-    /// Closes the part: the bytes that were not taken yet, and what it amounts to.
+    /// Finishes the part. Returns the remaining bytes and the summary.
     #[must_use]
     pub fn finish(mut self) -> (Bytes, PartSummary) {
         if self.block_entries > 0 {
             self.close_block();
         }
-        // A block of no entries ends the part; its body is their total.
+        // A block with no entries ends the part. Its body is the total entry count.
         let mut end = Encoder::default();
         end.u32(8).u32(0).u64(self.entries);
         let digest = Digest::of(&end.0);
@@ -214,7 +217,7 @@ const fn kind_code(kind: ObjectKind) -> u8 {
     }
 }
 
-/// Bytes that two names share at their start, cut at a character.
+/// Returns the length of the common prefix in bytes, rounded down to a character boundary.
 fn shared_prefix(left: &str, right: &str) -> usize {
     let pairs = left.char_indices().zip(right.chars());
     pairs
@@ -223,43 +226,44 @@ fn shared_prefix(left: &str, right: &str) -> usize {
         .map_or(0, |((at, c), _)| at.saturating_add(c.len_utf8()))
 }
 
-/// Reads a part from pieces of any size; holds one block and what was fed.
+/// Reads a part from pieces of any size. Buffers one block and the input that was fed.
 #[derive(Debug, Default)]
 pub struct PartReader {
     buffer: Vec<u8>,
-    /// Bytes at the start of `buffer` that are done with.
+    /// The number of consumed bytes at the start of `buffer`.
     used: usize,
     started: bool,
     ended: bool,
-    /// Of everything that was read and found sound.
+    /// The hash of all bytes verified so far.
     hasher: Hasher,
     sound: u64,
     entries: u64,
 }
 
 impl PartReader {
-    /// A reader at the start of a part.
+    /// Creates a reader at the start of a part.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes the next piece of the part.
+    /// Supplies the next piece of the part.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.buffer.drain(..self.used.min(self.buffer.len()));
         self.used = 0;
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Forgets what was fed and not found sound, and says from which offset to feed again: for a caller that suspects the line and
-    /// not the store.
+    /// Discards unverified input, and returns the offset from which to feed again. Use it to retry
+    /// when the damage may have occurred in transit.
     pub fn rewind(&mut self) -> u64 {
         self.buffer.clear();
         self.used = 0;
         self.sound
     }
 
-    /// The entries of the next block; `None` if it takes more bytes, or the part has ended.
+    /// Returns the entries of the next block, or `None` if more input is needed or the part has
+    /// ended.
     ///
     /// # Errors
     /// `Corrupted` or `Unsupported`.
@@ -317,11 +321,11 @@ impl PartReader {
         Ok(Some(entries))
     }
 
-    /// To be called when the last piece was fed and [`PartReader::next_block`] gives nothing more: what the part amounts to, to be
-    /// compared with the manifest.
+    /// Returns the part's summary, for comparison with the manifest. Call it after feeding the last
+    /// piece, once [`PartReader::next_block`] returns nothing more.
     ///
     /// # Errors
-    /// `Corrupted` if the part ends too early.
+    /// `Corrupted` if the part is truncated.
     pub fn finish(self) -> Result<PartSummary, Fault> {
         if self.ended {
             Ok(PartSummary {

@@ -1,4 +1,4 @@
-//! Bytes that can be read at offsets.
+//! Random access to bytes.
 
 use bytes::Bytes;
 use holdfast_types::Fault;
@@ -6,15 +6,15 @@ use std::fmt::Debug;
 
 use crate::wire::corrupted;
 
-/// Bytes at offsets.
+/// A byte source that can be read at any offset.
 pub trait ReadAt: Debug {
-    /// The total length.
+    /// Returns the total length.
     fn length(&self) -> u64;
 
-    /// Exactly `length` bytes from `offset`.
+    /// Reads exactly `length` bytes at `offset`.
     ///
     /// # Errors
-    /// Whatever reading failed with; `Corrupted` if there are fewer bytes.
+    /// Any read error; `Corrupted` if there are fewer bytes.
     fn read_at(&self, offset: u64, length: u64) -> Result<Bytes, Fault>;
 }
 

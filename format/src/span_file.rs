@@ -1,4 +1,5 @@
-//! Span files (`.hfs`): sorted row versions in compressed, digested blocks, with an index at the end.
+//! Span files (`.hfs`): sorted row versions in compressed, digested blocks, with an index at the
+//! end.
 //!
 //! ```text
 //! header (16) │ block │ block │ … │ footer (index and totals) │ trailer (56)
@@ -24,13 +25,14 @@ const FORM: FileForm = FileForm {
     trailer_magic: b"HFSPEND\n",
     newest: 2,
 };
-/// How the error messages name such a file.
+/// The name of a span file in error messages.
 const WHAT: &str = FORM.what;
-/// The largest block, before and after compression: one row of maximal size, with room for its framing.
+/// The maximum block length, before and after compression: one row of maximum size plus its
+/// framing.
 const MAX_BLOCK_LENGTH: usize = (1 << 30) + (1 << 21);
 
-/// The version of a file with positions of a kind. Version 2 brought log sequence numbers and nothing else; a file without them is still written
-/// as version 1, the same bytes as ever, so that older builds read it.
+/// Returns the file version for a kind of position. Version 2 adds only LSNs. Files without them
+/// are still written as version 1, byte for byte, so that older builds can read them.
 const fn version_for(positions: PositionKind) -> u16 {
     match positions {
         PositionKind::Hlc => 1,

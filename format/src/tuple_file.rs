@@ -1,13 +1,14 @@
-//! Tuple files (`.hft`): rows of one relation as one snapshot showed them, in the order in which they were read, without keys and
-//! positions. Rows come and go as in PostgreSQL's binary COPY; inside a block they are stored by column.
+//! Tuple files (`.hft`) hold the rows of one relation from one snapshot, in read order, without
+//! keys or positions. Input and output use PostgreSQL's binary COPY format. Inside a block, rows
+//! are stored by column.
 //!
 //! ```text
 //! header (16) │ block │ block │ … │ footer (index and totals) │ trailer (56)
 //! ```
 //!
-//! Memory: a writer holds one block, at most [`BLOCK_SIZE`] bytes of rows and one row more, as columns and as stored. A
-//! reader holds one block as columns and as rows. A row of 1 GiB, the longest that PostgreSQL sends, is a block of its own or
-//! the end of one.
+//! A writer holds one block in memory, both as columns and as stored: at most [`BLOCK_SIZE`] bytes
+//! of rows plus one row. A reader holds one block, both as columns and as rows. A 1 GiB row, the
+//! longest that PostgreSQL sends, is alone in its block or ends it.
 
 mod assemble;
 mod column;
@@ -41,54 +42,56 @@ const FORM: FileForm = FileForm {
     trailer_magic: b"HFTPEND\n",
     newest: 2,
 };
-/// The version of files whose columns are not compressed: they have nothing that version 1 cannot say.
+/// The version of files with uncompressed columns, which need nothing beyond version 1.
 const VERSION_PLAIN: u16 = 1;
-/// The version of all others. It brought columns that are recoded.
+/// The version of all other files. It adds recoded columns.
 const VERSION: u16 = 2;
-/// The most columns: a field count of COPY is a signed number of 16 bits.
+/// The maximum number of columns. COPY's field count is a signed 16-bit number.
 const MAX_COLUMNS: u16 = i16::MAX as u16;
-/// The longest row: PostgreSQL sends none that is longer.
+/// The maximum length of a row that PostgreSQL sends.
 const MAX_ROW_LENGTH: usize = 1 << 30;
 /// Bytes of rows after which a block is closed.
 const BLOCK_SIZE: usize = 8 << 20;
-/// The most rows of a block.
+/// The maximum number of rows in a block.
 const MAX_BLOCK_ROWS: u32 = 1 << 16;
-/// The most bytes of rows in a block: those of a block just before it is closed, and the longest row.
+/// The maximum bytes of rows in a block: an almost full block plus the longest row.
 const MAX_BLOCK_LENGTH: usize = (1 << 30) + (1 << 24);
-/// The most bytes of a block as stored: what its rows take, and the framing of its streams.
+/// The maximum stored length of a block: its rows plus the framing of its streams.
 const MAX_STORED_LENGTH: usize = MAX_BLOCK_LENGTH + (1 << 21);
 /// Bytes of a field count, before the fields of a row.
 const COUNT_LENGTH: usize = 2;
 /// Bytes of a field's length, before the field.
 const LENGTH_LENGTH: usize = 4;
-/// The length of a field that is null, as COPY spells it and as we keep it.
+/// The length that marks a null field, both in COPY and here.
 const NULL: u32 = u32::MAX;
-/// Fields of one width up to this are stored shuffled: all first bytes, all second bytes, and so on. Numbers and times gain most by it. Longer
-/// ones are texts and blobs of a chance width.
+/// Fixed-width fields up to this width are stored shuffled: all first bytes, then all second bytes,
+/// and so on. Numbers and times gain most. Wider fields are texts and blobs that share a width by
+/// chance.
 const MAX_SHUFFLED_WIDTH: u32 = 32;
-/// The head of a stream: its stored length, and in this bit whether it is compressed.
+/// The bit that marks a compressed stream. The rest of the stream's head is its stored length.
 const STREAM_ZSTD: u32 = 1 << 31;
 
 /// The first byte of a column.
 mod head {
-    /// Which rows are null.
+    /// The mask for the encoding of nulls.
     pub(super) const NULLS: u8 = 0b11;
     /// No row is null.
     pub(super) const NO_NULLS: u8 = 0;
-    /// A bitmap says which.
+    /// A bitmap marks the null rows.
     pub(super) const SOME_NULL: u8 = 1;
-    /// All are; nothing follows.
+    /// All rows are null, and nothing follows.
     pub(super) const ALL_NULL: u8 = 2;
-    /// Where the lengths begin in the byte: 0 is one length for all, 1 to 3 are lengths of 1, 2 and 4 bytes each.
+    /// The bit offset of the length encoding. 0 means one length for all fields; 1 to 3 mean
+    /// lengths of 1, 2 and 4 bytes each.
     pub(super) const LENGTHS_SHIFT: u8 = 2;
-    /// The bits of the lengths.
+    /// The mask for the length encoding.
     pub(super) const LENGTHS: u8 = 0b1100;
     /// The data are shuffled.
     pub(super) const SHUFFLED: u8 = 1 << 4;
-    /// Where the way in which the fields are recoded begins in the byte: 0 if they are not.
+    /// The bit offset of the recoding method, which is 0 if the fields are not recoded.
     pub(super) const RECODED_SHIFT: u8 = 5;
-    /// The bits of it. Since version 2.
+    /// The mask for the recoding method. Since version 2.
     pub(super) const RECODED: u8 = 0b110_0000;
-    /// The fields are told by their words. Since version 2.
+    /// The fields are encoded as words. Since version 2.
     pub(super) const WORDS: u8 = 1 << 7;
 }

@@ -1,14 +1,15 @@
-//! The primitive fields that all files are made of: little-endian integers, variable-length integers, length-prefixed bytes.
+//! The primitive fields that all files are made of: little-endian integers, variable-length
+//! integers, length-prefixed bytes.
 
 use bytes::Bytes;
 use holdfast_types::{Digest, ErrorCode, Fault, Hlc, Lsn, Position, PositionKind, Timestamp};
 
-/// The byte that says that a position is a hybrid logical timestamp.
+/// The tag of a hybrid logical timestamp.
 const POSITION_HLC: u8 = 1;
-/// The byte that says that a position is a log sequence number.
+/// The tag of a log sequence number.
 const POSITION_LSN: u8 = 2;
 
-/// Builds the error for bytes that are not what they should be.
+/// Builds the error for corrupted data.
 pub(crate) fn corrupted(what: &str, why: &str) -> Fault {
     Fault::new(ErrorCode::Corrupted, format!("{what} is damaged: {why}"))
 }
@@ -39,7 +40,7 @@ impl Encoder {
         self.raw(&value.to_le_bytes())
     }
 
-    /// Seven bits a byte, low bits first, the top bit set on all bytes but the last.
+    /// Writes seven bits per byte, low bits first, with the top bit set on all bytes but the last.
     pub(crate) fn varint(&mut self, mut value: u64) -> &mut Self {
         while value >= 0x80 {
             self.0.push((value as u8 & 0x7f) | 0x80);
@@ -49,7 +50,7 @@ impl Encoder {
         self
     }
 
-    /// A length as varint, then the bytes.
+    /// Writes the length as a varint, then the bytes.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         self.varint(bytes.len() as u64).raw(bytes)
     }
@@ -76,7 +77,7 @@ impl Encoder {
         Ok(self.u8(code).u64(major).u32(minor))
     }
 
-    /// One byte that says whether the field follows, then the field.
+    /// Writes a presence byte, then the field if it is present.
     pub(crate) fn option<T>(
         &mut self,
         value: Option<T>,
@@ -89,7 +90,7 @@ impl Encoder {
         Ok(self)
     }
 
-    /// A count as varint, then the items.
+    /// Writes the count as a varint, then the items.
     pub(crate) fn list<T>(
         &mut self,
         items: &[T],
@@ -105,7 +106,7 @@ impl Encoder {
     }
 }
 
-/// The byte that says which kind of position follows.
+/// Returns the tag for a kind of position.
 ///
 /// # Errors
 /// `Unsupported` for a kind that this format version cannot hold.
@@ -117,7 +118,7 @@ pub(crate) fn position_code(kind: PositionKind) -> Result<u8, Fault> {
     }
 }
 
-/// The kind of position that a byte stands for.
+/// Returns the kind of position for a tag.
 pub(crate) fn position_kind(code: u8) -> Option<PositionKind> {
     match code {
         POSITION_HLC => Some(PositionKind::Hlc),
@@ -126,7 +127,7 @@ pub(crate) fn position_kind(code: u8) -> Option<PositionKind> {
     }
 }
 
-/// A position as two numbers, whatever its kind: wall time in microseconds and counter, or log sequence number and ordinal.
+/// Splits a position into two numbers: wall time in microseconds and counter, or LSN and ordinal.
 ///
 /// # Errors
 /// `Unsupported` for a kind that this format version cannot hold.
@@ -145,7 +146,8 @@ fn unknown_position() -> Fault {
     )
 }
 
-/// Takes fields off a byte string. Every method fails, and none panics, when the bytes are not what they should be.
+/// Decodes fields from a byte string. On invalid input every method returns an error, and none
+/// panics.
 #[derive(Debug, Clone)]
 pub(crate) struct Decoder<'a> {
     rest: &'a [u8],
@@ -206,7 +208,8 @@ impl<'a> Decoder<'a> {
         for shift in (0..64u32).step_by(7) {
             let byte = self.u8()?;
             let bits = u64::from(byte & 0x7f);
-            // The tenth byte has room for one bit; a last byte of zero would be a second spelling of the same number.
+            // The tenth byte holds only one bit. A final zero byte would be a non-canonical
+            // encoding.
             if (shift == 63 && bits > 1) || (shift > 0 && byte == 0) {
                 break;
             }
@@ -218,7 +221,7 @@ impl<'a> Decoder<'a> {
         Err(self.damaged("a variable-length integer is malformed"))
     }
 
-    /// A length that is bounded by a limit and by what is left.
+    /// Reads a length that exceeds neither `limit` nor the remaining input.
     pub(crate) fn length(&mut self, limit: usize) -> Result<usize, Fault> {
         let length = usize::try_from(self.varint()?).unwrap_or(usize::MAX);
         if length > limit {
@@ -240,7 +243,7 @@ impl<'a> Decoder<'a> {
         std::str::from_utf8(bytes).map_err(|_| self.damaged("a text is not UTF-8"))
     }
 
-    /// A text that is parsed into a checked name.
+    /// Reads a text and parses it as a validated name.
     pub(crate) fn parsed<T: std::str::FromStr>(&mut self, limit: usize) -> Result<T, Fault> {
         let text = self.text(limit)?;
         text.parse()
@@ -276,7 +279,7 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    /// Puts a position together again that [`split_position`] took apart.
+    /// Reverses [`split_position`].
     pub(crate) fn position_from(
         &self,
         kind: PositionKind,
@@ -312,13 +315,14 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// A counted list. Every item takes at least one byte, so that the count is bounded by what is left.
+    /// Reads a counted list. Every item takes at least one byte, so the remaining input bounds the
+    /// count.
     pub(crate) fn list<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, Fault>,
     ) -> Result<Vec<T>, Fault> {
         let count = self.length(usize::MAX)?;
-        // Items are pushed one by one: a hostile count must not reserve memory by itself.
+        // Push items one by one, so that a hostile count cannot reserve memory.
         let mut items = Vec::new();
         for _ in 0..count {
             items.push(read(self)?);
@@ -326,7 +330,7 @@ impl<'a> Decoder<'a> {
         Ok(items)
     }
 
-    /// Fails unless everything was taken.
+    /// Fails unless all input was consumed.
     pub(crate) fn end(&self) -> Result<(), Fault> {
         if self.rest.is_empty() {
             Ok(())

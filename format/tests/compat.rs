@@ -1,6 +1,7 @@
-//! What a version wrote is read for ever, and written the same today. The bytes of version 1 are in `tests/compat/format-v1/`, and what
-//! version 2 brought (PostgreSQL: its positions, tuple files, and catalog files) is in `tests/compat/format-v2/`;
-//! version 3 brought columns that are recoded in tuple files, in `tests/compat/format-v3/`. `tests/compat/localities-v1/` has the manifest of
+//! What a version wrote is read for ever, and written the same today. The bytes of version 1 are in
+//! `tests/compat/format-v1/`, and what version 2 brought (PostgreSQL: its positions, tuple files,
+//! and catalog files) is in `tests/compat/format-v2/`; version 3 brought columns that are recoded
+//! in tuple files, in `tests/compat/format-v3/`. `tests/compat/localities-v1/` has the manifest of
 //! a layer in several stores, and `tests/compat/options-v1/` one with recorded options.
 
 #![expect(clippy::disallowed_methods, reason = "fixtures are files")]
@@ -17,7 +18,7 @@ use holdfast_types::{
 };
 use std::path::PathBuf;
 
-/// A fixture by its path under `tests/compat/`.
+/// Returns the path of a fixture under `tests/compat/`.
 fn file(name: &str) -> PathBuf {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat");
     PathBuf::from(root).join(name)
@@ -34,7 +35,7 @@ fn at(micros: u64, logical: u32) -> Hlc {
     }
 }
 
-/// Versions of 60 rows: every third row has an older version, every fourth is deleted.
+/// Returns versions of 60 rows. Every third row has an older version, and every fourth is deleted.
 fn entries() -> Vec<Entry> {
     let mut entries = Vec::new();
     for row in 0..60u32 {
@@ -61,7 +62,7 @@ fn entries() -> Vec<Entry> {
     entries
 }
 
-/// The same rows as a PostgreSQL server commits them, two to a transaction.
+/// Returns the same rows with PostgreSQL positions, two per transaction.
 fn lsn_entries() -> Vec<Entry> {
     let mut entries = entries();
     for entry in &mut entries {
@@ -93,8 +94,8 @@ fn span_file_of(level: Option<i32>, entries: &[Entry]) -> Bytes {
     writer.finish().expect("closes").0
 }
 
-/// Rows as binary COPY has them, with a column of every kind: of one width, with nulls and without; of lengths that take one byte, two and
-/// four; without any value; without any byte.
+/// Returns binary COPY rows with every kind of column: fixed width with and without nulls; lengths
+/// of one, two and four bytes; all null; all empty.
 fn tuples() -> Vec<u8> {
     let mut rows = Vec::new();
     for row in 0..40u32 {
@@ -132,7 +133,8 @@ fn tuple_file(level: Option<i32>) -> Bytes {
     writer.finish().expect("closes").0
 }
 
-/// Rows whose columns version 3 recodes: a counter, a time in whole seconds that is null at times, a decimal, and words.
+/// Returns rows whose columns version 3 recodes: a counter, a nullable time in whole seconds, a
+/// decimal, and words.
 fn recoded_tuples() -> Vec<u8> {
     let mut rows = Vec::new();
     for row in 0..100i64 {
@@ -223,7 +225,8 @@ fn catalog_file(level: Option<i32>) -> CatalogFile {
     CatalogFile::encode(&catalog(), level).expect("fits")
 }
 
-/// What a settling step writes: versions of rows, and a catalog at the end, all of the whole range.
+/// Lists the output of a settling step: row versions, then a catalog file, both for the whole
+/// range.
 fn listed_catalog() -> Vec<ManifestEntry> {
     let rows = SpanFileReader::check(&fixture("format-v2/rows-lsn-zstd.hfs")).expect("sound");
     let catalog = catalog_file(None).object_ref("78-2-1-1.hfc");
@@ -278,7 +281,7 @@ fn manifest_v2() -> Manifest {
     manifest
 }
 
-/// The layer of two members, each with a store of its own beside the default one, which has a part too.
+/// Returns a layer of two members, each with its own store. The default store has a part too.
 fn manifest_of_localities() -> Manifest {
     let mut manifest = manifest();
     let tier = |tier: &str| tier.parse().expect("legal");
@@ -459,7 +462,8 @@ fn manifests_with_options_are_read_and_written() {
     assert!(manifest_with_options().encode().expect("encodable") == bytes);
 }
 
-/// Not for compressed blocks: another version of the compressor may find other bytes, and that is no other format.
+/// Skips compressed blocks: another version of the compressor may produce different bytes in the
+/// same format.
 #[test]
 fn todays_writers_write_the_same_bytes() {
     assert!(
@@ -501,8 +505,8 @@ fn todays_writers_write_the_same_bytes() {
     );
 }
 
-/// With `HOLDFAST_WRITE_FIXTURES` set (`cargo xtask fixtures`) the fixtures of the current version are written where they are missing.
-/// What is there is never touched.
+/// If `HOLDFAST_WRITE_FIXTURES` is set (`cargo xtask fixtures`), writes the missing fixtures of the
+/// current version. Never changes existing ones.
 #[test]
 fn compat_fixtures_are_there() {
     let is_writing = std::env::var_os("HOLDFAST_WRITE_FIXTURES").is_some();

@@ -1,4 +1,4 @@
-//! Encrypted objects: what was sealed is read back, and whatever is changed is noticed.
+//! Encrypted objects round-trip, and every change is detected.
 
 use bytes::Bytes;
 use holdfast_format::{DataKey, Envelope, Kdf, KeyInfo, KeyInfoName, KeyWrap, WrapKind};
@@ -19,7 +19,7 @@ fn envelope(byte: u8) -> Envelope {
     Envelope::Sealed(key(byte))
 }
 
-/// Bytes that no two places share.
+/// Returns bytes that depend on their offset.
 fn content(length: usize) -> Vec<u8> {
     (0..length)
         .map(|at| (at as u32).wrapping_mul(0x9e37_79b9).to_le_bytes()[3])
@@ -31,7 +31,7 @@ fn seal(envelope: &Envelope, path: &str, clear: &[u8]) -> Vec<u8> {
     let sealed = envelope.seal(path, pieces, &Digest::of(clear));
     let sealed = sealed.expect("seals");
     let stored = sealed.pieces.concat();
-    // What a manifest will say of it.
+    // The length and digest that a manifest will record.
     assert_eq!(sealed.length.0, stored.len() as u64);
     assert_eq!(sealed.digest, Digest::of(&stored));
     stored
@@ -41,7 +41,7 @@ fn open(envelope: &Envelope, path: &str, stored: &[u8]) -> Result<Bytes, Fault> 
     envelope.open(path, Bytes::copy_from_slice(stored))
 }
 
-/// Reads a range as a reader of a store does: the start, and then what covers the range.
+/// Reads a range as a store reader does: first the start, then the chunks that cover the range.
 fn open_range(
     envelope: &Envelope,
     path: &str,
@@ -104,7 +104,7 @@ fn sealing_is_a_function_of_key_path_and_content() {
     let salt = |stored: &[u8]| stored[16..48].to_vec();
     let mut other = clear.clone();
     other[CHUNK + 8] ^= 1;
-    // Another salt is another key, so that no key and nonce ever meet two contents.
+    // A different salt gives a different key, so no key and nonce are used for two contents.
     assert_ne!(salt(&stored), salt(&seal(&envelope(1), PATH, &other)));
     assert_ne!(salt(&stored), salt(&seal(&envelope(1), "other", &clear)));
     assert_ne!(salt(&stored), salt(&seal(&envelope(2), PATH, &clear)));
@@ -115,7 +115,7 @@ fn sealing_is_a_function_of_key_path_and_content() {
     );
 }
 
-/// Every reader must find a change somewhere in what it reads.
+/// Asserts that every way of reading the object detects the change.
 fn assert_noticed(path: &str, stored: &[u8], length: usize, what: &str) {
     let whole = open(&envelope(1), path, stored);
     assert!(whole.is_err(), "{what}: opened whole");
@@ -124,7 +124,7 @@ fn assert_noticed(path: &str, stored: &[u8], length: usize, what: &str) {
         matches!(code, ErrorCode::Corrupted | ErrorCode::Unsupported),
         "{what}: {code:?}"
     );
-    // Chunk by chunk: at least one is refused.
+    // When read chunk by chunk, at least one chunk is rejected.
     let chunks = length.div_ceil(CHUNK).max(1);
     let all = (0..chunks).all(|chunk| {
         let range = chunk * CHUNK..length.min((chunk + 1) * CHUNK);
@@ -204,7 +204,7 @@ fn chunks_cannot_change_places_be_repeated_or_left_out() {
         let changed: Vec<u8> = head.iter().copied().chain(chunks).collect();
         assert!(open(&envelope(1), PATH, &changed).is_err(), "{order:?}");
     }
-    // A chunk of another object of the chain, at its own place.
+    // Substitute the chunk at the same offset in another object of the chain.
     let other = seal(&envelope(1), PATH, &content(length + 1));
     for index in 0..4 {
         let from = HEAD + index * STORED_CHUNK;
@@ -240,7 +240,7 @@ fn an_object_opens_with_its_key_and_under_its_path_only() {
 proptest! {
     #[test]
     fn hostile_objects_are_errors(bytes in proptest::collection::vec(any::<u8>(), 0..400), start in 0usize..70) {
-        // With and without a sound start.
+        // With and without a valid head.
         let mut stored = seal(&envelope(1), PATH, b"x")[..start].to_vec();
         stored.extend(bytes);
         prop_assert!(open(&envelope(1), PATH, &stored).is_err());
@@ -292,7 +292,7 @@ fn key_info_is_read_back_and_proves_who_wrote_it() {
     assert_eq!(read, info);
     assert_eq!(read.check(&key(1)), Ok(()));
     assert!(read.check(&key(2)).is_err());
-    // Wraps that somebody left out, who does not have the key.
+    // Remove a wrap without having the key.
     let mut forged = info.clone();
     forged.wraps.pop();
     let forged = KeyInfo::decode(&forged.encode().expect("legal")).expect("reads");

@@ -1,4 +1,4 @@
-//! Manifests and parts against a model, and against hostile bytes.
+//! Tests manifests and parts against a model, and against hostile bytes.
 
 use bytes::Bytes;
 use holdfast_format::{
@@ -285,7 +285,7 @@ proptest! {
         while let Some(block) = reader.next_block().expect("sound so far") {
             found.extend(block);
         }
-        // Garbage comes over the line, is noticed, and is asked for again.
+        // Data is corrupted in transit, detected and requested again.
         reader.feed(&[0xff; 200]);
         let _ = reader.next_block();
         let from = usize::try_from(reader.rewind()).expect("small");
@@ -352,7 +352,7 @@ fn many_entries_stream_through_little_memory() {
         found += block.len() as u64;
     }
     assert_eq!((found, summary.entries), (20_000, 20_000));
-    // Names and ranges that go on from the entry before cost little: mostly it is digests.
+    // Names and ranges that continue the previous entry are cheap, so digests dominate the size.
     assert!(
         summary.length.0 / 20_000 < 60,
         "{}",
@@ -377,7 +377,7 @@ fn an_object_is_of_the_kind_that_its_name_says() {
     entry.object.name = "1-0-1-0.hft".to_owned();
     let (mut part, _) = write(std::slice::from_ref(&entry));
     assert_eq!(read(&part, 50).expect("sound").0, [entry]);
-    // The kind is the first byte of the first entry; the block is digested anew.
+    // The kind is the first byte of the first entry. Change it and recompute the block's digest.
     assert_eq!(part[20], 2);
     for kind in [0, 1, 3] {
         part[20] = kind;

@@ -1,4 +1,4 @@
-//! Span files against a model, and against hostile bytes.
+//! Tests span files against a model, and against hostile bytes.
 
 use bytes::Bytes;
 use holdfast_format::{
@@ -130,7 +130,7 @@ proptest! {
         prop_assert!(read(&bytes.into(), KeyRange::all()).is_err());
     }
 
-    /// Resealed, so that the digest of the index does not save the parser from a hostile footer.
+    /// Recomputes the index digest, so that the hostile footer reaches the parser.
     #[test]
     fn a_hostile_footer_is_an_error_or_harmless(
         rows in rows(),
@@ -148,7 +148,7 @@ proptest! {
         bytes[at] = value;
         let sealed = [&bytes[..16], &bytes[footer..trailer + 16]].concat();
         bytes[trailer + 16..trailer + 48].copy_from_slice(&Digest::of(&sealed).0);
-        // Whatever is read, its blocks carry checksums: rows may be missing from a range, but none is made up.
+        // Blocks carry checksums, so a range may lack rows but never has invented ones.
         if let Ok(found) = read(&bytes.into(), KeyRange::all()) {
             prop_assert!(found.iter().all(|entry| entries.contains(entry)));
         }
@@ -216,7 +216,7 @@ fn kinds_of_positions_are_not_mixed() {
         .push_row(b"b", Lsn::at(4).into(), None)
         .expect("of its kind");
     let (file, _) = writer.finish().expect("closes");
-    // A file of version 1 cannot hold them, even if its digest is right.
+    // A version 1 file cannot hold LSNs, even with a valid digest.
     let mut bytes = file.to_vec();
     let trailer = bytes.len() - 56;
     (bytes[8], bytes[trailer + 12]) = (1, 1);

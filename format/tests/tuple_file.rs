@@ -1,4 +1,4 @@
-//! Tuple files against the rows that went in, and against hostile bytes.
+//! Tests tuple files against their input rows, and against hostile bytes.
 
 use bytes::Bytes;
 use holdfast_format::{
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 type Row = Vec<Option<Vec<u8>>>;
 
-/// A row as binary COPY has it.
+/// Encodes a row in binary COPY format.
 fn copy_row(row: &Row) -> Vec<u8> {
     let mut bytes = (row.len() as i16).to_be_bytes().to_vec();
     for field in row {
@@ -52,10 +52,10 @@ fn small(level: Option<i32>, block_rows: u32) -> TupleFileOptions {
     }
 }
 
-/// What a column holds.
+/// The shape of a generated column.
 #[derive(Debug, Clone, Copy)]
 struct Kind {
-    /// One length for all, if there is one.
+    /// The fixed width of the fields, if any.
     width: Option<usize>,
     longest: usize,
     nulls: u8,
@@ -75,7 +75,7 @@ fn kinds() -> impl Strategy<Value = Vec<Kind>> {
     prop::collection::vec(kind, 0..6)
 }
 
-/// Rows of some columns; few different bytes, so that some of it compresses.
+/// Generates rows from few distinct bytes, so that some of the data compresses.
 fn rows() -> impl Strategy<Value = (u16, Vec<Row>)> {
     (kinds(), 0..60usize).prop_flat_map(|(kinds, count)| {
         let fields: Vec<_> = kinds
@@ -120,7 +120,7 @@ proptest! {
         let mut writer = TupleFileWriter::new(columns, small(level, block_rows)).expect("a level");
         let mut file = Vec::new();
         let mut pending = Vec::new();
-        // Pieces are cut anywhere; what was not taken is pushed again with more behind it.
+        // Pieces are split anywhere. Unconsumed bytes are pushed again with the next piece.
         for piece in bytes.chunks(piece) {
             pending.extend_from_slice(piece);
             let taken = writer.push(&pending).expect("rows");
@@ -165,7 +165,7 @@ proptest! {
         prop_assert!(read(&bytes.into()).is_err());
     }
 
-    /// Resealed, so that the digest of the index does not save the parser from a hostile footer or header.
+    /// Recomputes the index digest, so that the hostile footer or header reaches the parser.
     #[test]
     fn a_hostile_index_is_an_error_or_harmless(
         (columns, rows) in rows(),
@@ -179,14 +179,14 @@ proptest! {
         let at = at.index(16 + trailer - footer);
         hostile[if at < 16 { at } else { footer + at - 16 }] = value;
         reseal(&mut hostile);
-        // Blocks carry checksums: the rows are those that went in, or none. (Without columns a row is a number in the index only, and without
-        // blocks a column is.)
+        // Blocks carry checksums, so the result is the input rows or none. The exceptions exist
+        // only as counts in the index: rows without columns, and columns without blocks.
         if let Ok(found) = read(&hostile.into()) {
             prop_assert!(found == bytes || columns == 0 || found.is_empty());
         }
     }
 
-    /// Resealed to the last checksum, so that nothing saves the decoder.
+    /// Recomputes every checksum, so that the hostile block reaches the decoder.
     #[test]
     fn a_hostile_block_is_an_error_or_rows(
         (columns, rows) in rows(),
@@ -225,7 +225,7 @@ fn sample_rows() -> Vec<Row> {
         .collect()
 }
 
-/// A `numeric` of two places.
+/// Encodes a `numeric` with two decimal places.
 fn decimal(hundredths: i32) -> Vec<u8> {
     let sign = if hundredths < 0 { 0x4000 } else { 0 };
     let hundredths = hundredths.unsigned_abs();
@@ -238,7 +238,8 @@ fn decimal(hundredths: i32) -> Vec<u8> {
     parts.flat_map(|part| part.to_be_bytes()).collect()
 }
 
-/// Rows whose columns are recoded: a time, a counter, decimals, few different texts and numbers.
+/// Returns rows whose columns are recoded: a time, a counter, decimals, and texts and numbers with
+/// few distinct values.
 fn recoded_rows() -> Vec<Row> {
     (0..40i64)
         .map(|n| {
@@ -281,7 +282,8 @@ fn every_truncation_and_every_flipped_bit_is_an_error() {
     }
 }
 
-/// Every byte of a block takes many values, under checksums that are right: the decoder alone must hold.
+/// Tries many values for every byte of a block, with valid checksums, so that only the decoder's
+/// own checks apply.
 #[test]
 fn every_byte_of_a_block_may_be_anything() {
     let rows = [copy_rows(&sample_rows()), copy_rows(&recoded_rows())];
@@ -329,13 +331,13 @@ fn numbers_decimals_and_few_values_are_recoded_and_only_in_version_2() {
     );
     assert_eq!((plain[8], file[8]), (1, 2));
     assert_eq!(read(&file).expect("sound"), rows);
-    // The first column: numbers of eight bytes, two bytes each, in steps of a thousand.
+    // The first column has eight-byte numbers, packed into two bytes each, in steps of a thousand.
     let step = 1000u64.to_le_bytes();
     assert_eq!((file[16], file[17], file[18]), (1 << 5, 8, 2));
     assert_eq!(file[27..35], step);
     let recoded = |of: &Bytes| of.len() - (of.len() - footer_of(of)) - 16;
     assert!(recoded(&file) * 3 < recoded(&plain), "{}", recoded(&file));
-    // Version 1 knows nothing of it.
+    // Version 1 does not allow recoding.
     let mut older = file.to_vec();
     older[8] = 1;
     let trailer = older.len() - 56;
@@ -420,7 +422,7 @@ fn the_most_columns_and_one_too_many() {
     );
 }
 
-/// The name of a file's object says what it is.
+/// An object's name determines its kind.
 #[test]
 fn a_tuple_file_is_named_as_one() {
     let (_, summary) = write(0, &[], TupleFileOptions::default());
@@ -529,7 +531,8 @@ fn typical_columns_shrink() {
     );
 }
 
-/// The longest row that PostgreSQL can send, behind a block that is nearly full, and one byte more.
+/// Tests the longest row that PostgreSQL can send, after a nearly full block, and a row that is one
+/// byte longer.
 #[test]
 #[ignore = "takes 4 GiB of memory: run it with `cargo test --release -p holdfast-format -- --ignored`"]
 fn the_longest_row_and_one_that_is_longer() {
@@ -545,7 +548,7 @@ fn the_longest_row_and_one_that_is_longer() {
         };
         let mut writer = TupleFileWriter::new(1, options).expect("a level");
         assert_eq!(writer.push(&before).expect("a row"), before.len());
-        // What is cut off is waited for.
+        // A partial row is not consumed.
         assert_eq!(writer.push(&row[..LONGEST - 1]).expect("not whole"), 0);
         assert_eq!(writer.push(&row).expect("a row"), LONGEST);
         let (file, _) = writer.finish().expect("closes");

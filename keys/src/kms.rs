@@ -27,22 +27,22 @@ use zeroize::Zeroizing;
 pub(crate) enum UnwrapOutcome {
     /// The data key.
     Key(Zeroizing<Vec<u8>>),
-    /// It was wrapped by another key, or for another chain, or was changed.
+    /// The data key was wrapped by another key or for another chain, or the wrap was changed.
     NotMine,
 }
 
-/// One key of a key management service. Calls may be dropped at any await, and repeated.
+/// One key of a key management service. Calls are safe to cancel at any await, and to repeat.
 #[async_trait]
 pub(crate) trait Kms: Debug + Send + Sync {
-    /// Wraps a data key, bound to `context` where the service can bind at all.
+    /// Wraps a data key, and binds it to `context` if the service supports that.
     ///
     /// # Errors
-    /// `Unavailable` if the service does not answer, `FailedPrecondition` for what it refuses.
+    /// `Unavailable` if the service does not respond, `FailedPrecondition` if it refuses.
     async fn wrap(&self, context: &str, key: &[u8; 32]) -> Result<Bytes, Fault>;
 
-    /// Unwraps one.
+    /// Unwraps a data key.
     ///
     /// # Errors
-    /// As [`Kms::wrap`]; that the key is not the right one is no error.
+    /// As [`Kms::wrap`]. A wrong key is not an error.
     async fn unwrap(&self, context: &str, wrapped: &[u8]) -> Result<UnwrapOutcome, Fault>;
 }

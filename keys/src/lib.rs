@@ -1,12 +1,17 @@
-//! What wraps the data key of an encrypted chain: passphrases and key management services.
+//! Wraps the data key of an encrypted chain with passphrases and key management services.
 //!
-//! Purpose: from what a user gives (a passphrase, URIs of KMS keys) to the chain's data key, and back to a key info object. Invariants: a data key
-//! leaves the process wrapped, or not at all; a secret is in no error, no log and no `Debug`; what a key info object asks of a reader is bounded.
-//! Concurrency: a [`KeyService`] is shared by reference; at most two passphrases are worked on at once, for each takes 64 MiB. Crash
-//! consistency: none of its own: nothing is stored here.
+//! The crate gets a chain's data key from a user's passphrase or KMS URIs, and builds key info
+//! objects. It stores nothing. A [`KeyService`] is shared by reference. It derives at most two
+//! passphrase keys at once, because each needs 64 MiB.
 //!
-//! This crate and `collection` are the two whose outside library does its own network I/O (`object_store`'s HTTP client). It is reached only for
-//! KMS URIs, by coordinators, when a job is submitted or the keys of a chain are changed; no worker calls a KMS.
+//! Only this crate and `collection` use a library that does its own network I/O (`object_store`'s
+//! HTTP client). Here it serves only KMS URIs, on coordinators, when a job is submitted or a
+//! chain's keys are changed. Workers never call a KMS.
+//!
+//! # Invariants
+//! * A data key leaves the process only wrapped.
+//! * Secrets never appear in errors, logs or `Debug` output.
+//! * The cost that a key info object can impose on a reader is bounded.
 
 #![warn(missing_debug_implementations)]
 

@@ -1,4 +1,4 @@
-//! Wrapping with a key that follows from a passphrase.
+//! Wraps data keys with a key derived from a passphrase.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -9,10 +9,10 @@ use holdfast_types::{ErrorCode, Fault, KeyId, Secret};
 use std::num::NonZeroU32;
 use zeroize::Zeroizing;
 
-/// How a passphrase is named where keys are listed.
+/// The label of a passphrase in key listings.
 pub(crate) const LABEL: &str = "passphrase";
 
-/// Wraps a data key. CPU-heavy, as it is meant to be; `salt` is random.
+/// Wraps a data key. Deliberately CPU-heavy. `salt` must be random.
 pub(crate) fn wrap(
     passphrase: &Secret,
     kdf: Kdf,
@@ -32,7 +32,8 @@ pub(crate) fn wrap(
     })
 }
 
-/// The data key in a wrap; `None` if the passphrase is another one, or the wrap was changed: nobody can tell.
+/// Unwraps a data key. Returns `None` for a wrong passphrase or a changed wrap, which are
+/// indistinguishable.
 pub(crate) fn unwrap(
     passphrase: &Secret,
     wrap: &KeyWrap,
@@ -49,7 +50,8 @@ pub(crate) fn unwrap(
     }
 }
 
-/// A wrapping key seals one thing in its life, for its salt is random.
+/// Returns a constant nonce. This is safe because each wrapping key has a random salt and is used
+/// once.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }
@@ -97,7 +99,7 @@ fn wrapping_key(passphrase: &Secret, kdf: Kdf, salt: &[u8; 16]) -> Result<LessSa
 mod tests {
     use super::*;
 
-    /// Cheap ones: the usual cost is measured elsewhere.
+    /// Cheap parameters. The default cost is measured elsewhere.
     const KDFS: [Kdf; 2] = [
         Kdf::Argon2id {
             memory_kib: 64,
@@ -144,8 +146,9 @@ mod tests {
         }
     }
 
-    /// RFC 9106, 5.3 has other inputs (secret, associated data); these two are from the reference implementation's and from
-    /// Python's `hashlib.pbkdf2_hmac`: the parameters mean what they mean elsewhere.
+    /// Checks that the parameters have their standard meaning. The vectors come from the reference
+    /// implementation and from Python's `hashlib.pbkdf2_hmac`, because RFC 9106, 5.3 uses extra
+    /// inputs (secret, associated data).
     #[test]
     fn keys_are_derived_as_elsewhere() {
         let derive = |kdf, password: &str, salt: &[u8; 16]| {

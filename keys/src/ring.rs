@@ -5,25 +5,26 @@ use holdfast_types::{ErrorCode, Fault, Secret};
 
 use crate::kms::KmsUri;
 
-/// The longest passphrase, in bytes.
+/// The maximum length of a passphrase, in bytes.
 const MAX_PASSPHRASE: usize = 4096;
-/// The most KMS keys of one request.
+/// The maximum number of KMS keys in a request.
 const MAX_KMS: usize = 32;
 
-/// What opens a chain, or shall open it: any one is enough.
+/// The keys that open a chain, or that are to wrap its key. Any one of them opens it.
 #[derive(Debug, Clone, Default)]
 pub struct KeyRing {
     pub(crate) passphrase: Option<Secret>,
     pub(crate) kms: Vec<KmsUri>,
-    /// How keys of new passphrases follow from them.
+    /// The key derivation function for new passphrases.
     pub(crate) kdf: Option<Kdf>,
 }
 
 impl KeyRing {
-    /// Reads what a user gave. An empty passphrase is none.
+    /// Parses a user's keys. An empty passphrase counts as absent.
     ///
     /// # Errors
-    /// `InvalidArgument` for a URI that is none, or twice there, or a way of deriving keys that nobody knows. No error repeats a secret.
+    /// `InvalidArgument` for an invalid or duplicate URI, or an unknown key derivation function. No
+    /// error quotes a secret.
     pub fn read(passphrase: Option<Secret>, kms: &[Secret], kdf: &str) -> Result<Self, Fault> {
         let passphrase = passphrase.filter(|passphrase| !passphrase.expose().is_empty());
         let length = passphrase.as_ref().map_or(0, |it| it.expose().len());
@@ -71,20 +72,20 @@ impl KeyRing {
         })
     }
 
-    /// Whether there is a passphrase.
+    /// Returns whether there is a passphrase.
     #[must_use]
     pub fn has_passphrase(&self) -> bool {
         self.passphrase.is_some()
     }
 
-    /// The KMS keys, as [`KmsUri::label`] tells one from another.
+    /// Returns the [`KmsUri::label`] of each KMS key.
     #[must_use]
     pub fn kms_labels(&self) -> Vec<String> {
         let labels = self.kms.iter().map(KmsUri::label);
         labels.map(str::to_owned).collect()
     }
 
-    /// Whether nothing was given.
+    /// Returns whether no key was given.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.passphrase.is_none() && self.kms.is_empty()

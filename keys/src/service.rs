@@ -1,4 +1,4 @@
-//! From keys that a user has to the key of a chain.
+//! Gets a chain's data key from a user's keys.
 
 use holdfast_env::Env;
 use holdfast_format::{DataKey, Kdf, KeyInfo, KeyWrap, WrapKind};
@@ -13,12 +13,13 @@ use crate::passphrase;
 use crate::ring::KeyRing;
 use crate::spellings::{normalised, spellings};
 
-/// Passphrases that are worked on at once: each takes 64 MiB, and some 0.2 s of a core.
+/// The maximum number of concurrent passphrase derivations. Each needs 64 MiB and about 0.2 s of
+/// CPU time.
 const DERIVED_AT_ONCE: usize = 2;
-/// The most passphrases that open a chain: a wrong one is tried on all of them.
+/// The maximum number of passphrases per chain. A wrong passphrase is tried against all of them.
 const MAX_PASSPHRASES: usize = 8;
 
-/// Makes, opens and re-wraps the keys of chains. See the crate.
+/// Creates, opens and re-wraps the data keys of chains.
 pub struct KeyService {
     env: Env,
     environment: KmsEnvironment,
@@ -32,14 +33,14 @@ impl fmt::Debug for KeyService {
 }
 
 impl KeyService {
-    /// A service that reaches key management services over the network, with this process's own identity where a URI says
-    /// `AUTH=implicit`. Nothing is reached before the first such URI.
+    /// Creates a service that calls key management services over the network. URIs with
+    /// `AUTH=implicit` use this process's identity. Nothing is contacted until a URI needs it.
     #[must_use]
     pub fn new(env: Env) -> Self {
         Self::with(env, KmsEnvironment::of_process())
     }
 
-    /// A service that speaks with this client, whatever a URI says of TLS: for tests.
+    /// Creates a service for tests. It uses this client, regardless of a URI's TLS settings.
     #[must_use]
     pub fn with_client(env: Env, client: HttpClient) -> Self {
         Self::with(env, KmsEnvironment::with_client(client))
@@ -53,11 +54,12 @@ impl KeyService {
         }
     }
 
-    /// Draws the key of a new chain, headed by the full in this directory, and wraps it by everything that was given: all of it must
-    /// be reachable, for what does not wrap now never opens.
+    /// Generates the data key for a new chain whose full is in directory `full`, and wraps it with
+    /// every given key. All must be reachable, because a key that does not wrap it now can never
+    /// open it.
     ///
     /// # Errors
-    /// What the first key that does not wrap failed with.
+    /// The error of the first key that fails to wrap.
     pub async fn create(&self, full: &str, given: &KeyRing) -> Result<(DataKey, KeyInfo), Fault> {
         let mut secret = Zeroizing::new([0; DataKey::LENGTH]);
         self.env.entropy.fill(secret.as_mut());
@@ -67,12 +69,13 @@ impl KeyService {
         Ok((key, info))
     }
 
-    /// The key of a chain. One of the keys that were given is enough; but all must be among those that open the chain, for whoever gives another one
-    /// expects something that is not so.
+    /// Unwraps a chain's data key. One given key is enough, but all must belong to the chain,
+    /// because a foreign key indicates a mistake by the user.
     ///
     /// # Errors
-    /// `FailedPrecondition` if none was given that is needed, none opens, or one is not needed; `Unavailable` if a KMS that might open it
-    /// does not answer; `Corrupted` if the key info was not written by somebody who has the key.
+    /// `FailedPrecondition` if no key was given, none opens the chain, or one does not belong to
+    /// it. `Unavailable` if a KMS that might open it does not respond. `Corrupted` if the key info
+    /// was not signed with the data key.
     pub async fn open(&self, info: &KeyInfo, given: &KeyRing) -> Result<DataKey, Fault> {
         if given.is_empty() {
             return Err(Fault::new(
@@ -98,7 +101,8 @@ impl KeyService {
                 .wraps
                 .iter()
                 .any(|wrap| wrap.kind == uri.kind() && wrap.label == uri.label());
-            // One that is listed and was not needed need not even be reachable: that is what several keys are for.
+            // Once the chain is open, its other keys need not be reachable. That is the purpose of
+            // having several.
             if opened.is_some() && is_listed {
                 continue;
             }
@@ -109,7 +113,7 @@ impl KeyService {
             }
         }
         match opened {
-            // A wrong passphrase beside a key that opens is a mistake all the same.
+            // A wrong passphrase is an error even if another key opens the chain.
             Some(key) if !is_mistaken => {
                 info.check(&key)?;
                 Ok(key)
@@ -118,10 +122,11 @@ impl KeyService {
         }
     }
 
-    /// Adds wraps by further keys: the next key info object.
+    /// Returns the next key info object, with wraps for further keys.
     ///
     /// # Errors
-    /// `AlreadyExists` for a KMS key that opens the chain already, otherwise as [`KeyService::create`].
+    /// `AlreadyExists` for a KMS key that already opens the chain, otherwise as
+    /// [`KeyService::create`].
     pub async fn add(
         &self,
         key: &DataKey,
@@ -154,7 +159,7 @@ impl KeyService {
         next(key, info, wraps)
     }
 
-    /// Leaves wraps out, named by [`KeyWrap::id`] or by their label: the next key info object.
+    /// Returns the next key info object, without the wraps named by [`KeyWrap::id`] or by label.
     ///
     /// # Errors
     /// `NotFound` if there is no such wrap, `FailedPrecondition` if none would be left.
@@ -255,7 +260,8 @@ impl KeyService {
             .iter()
             .filter(|wrap| wrap.kind == uri.kind())
             .collect();
-        // The one that goes by its name first: others may be it by another name, such as an alias, or a replica in another region.
+        // Try the wrap with the same label first. Others may be the same key under another name,
+        // such as an alias or a replica in another region.
         wraps.sort_by_key(|wrap| wrap.label != uri.label());
         if wraps.is_empty() {
             return Err(not_among(info, uri));
@@ -274,7 +280,7 @@ impl KeyService {
         Err(not_among(info, uri))
     }
 
-    /// Derives a key off the event loop, and not too many at once.
+    /// Derives a key off the event loop, with limited concurrency.
     async fn derive<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Fault> + Send + 'static,
@@ -293,7 +299,7 @@ fn next(key: &DataKey, info: &KeyInfo, wraps: Vec<KeyWrap>) -> Result<KeyInfo, F
     )
 }
 
-/// What opens a chain, for errors.
+/// Describes the keys that open a chain, for errors.
 fn openers(info: &KeyInfo) -> String {
     let names = info.wraps.iter().map(|wrap| match wrap.kind {
         WrapKind::Passphrase => "a passphrase (--passphrase-file)".to_owned(),
@@ -324,7 +330,7 @@ fn not_among(info: &KeyInfo, uri: &KmsUri) -> Fault {
     .hint(format!("it opens with {}", openers(info)))
 }
 
-/// Several failures as one. It may pass if one of them may.
+/// Combines several errors into one, which is retryable if any of them is.
 fn combined(failures: Vec<Fault>) -> Fault {
     let may_pass = failures.iter().position(Fault::is_retryable);
     let mut failures = failures;
@@ -356,7 +362,8 @@ mod tests {
         }
     }
 
-    /// A chain as earlier releases made it: its key follows from the passphrase as it came.
+    /// Returns key info as earlier releases wrote it, derived from the passphrase without
+    /// normalisation.
     fn made_before(passphrase: &str) -> KeyInfo {
         let key = DataKey::from_slice(&[7; 32]).expect("32 bytes");
         let wrap = passphrase::wrap(&Secret::new(passphrase), CHEAP, [1; 16], &key);

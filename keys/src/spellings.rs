@@ -1,5 +1,5 @@
-//! One passphrase as different machines save it. `ö` is one character on Linux and two on macOS, Windows puts a byte-order mark before a text, and nobody
-//! sees a blank at the end of a line.
+//! Normalises passphrases, which machines save differently. `ö` is one character on Linux and two
+//! on macOS, Windows prepends a byte-order mark, and trailing spaces are invisible.
 
 use holdfast_types::Secret;
 use std::iter;
@@ -8,8 +8,8 @@ use unicode_normalization::UnicodeNormalization;
 /// The byte-order mark that some editors put before a text.
 const MARK: char = '\u{feff}';
 
-/// The form that the key of a new chain follows from: letters composed (NFC), every blank an ordinary one, none at either end, no byte-order mark. A
-/// passphrase of blanks alone stays as it is.
+/// Returns the form used for new chains: NFC, with all whitespace as plain spaces, trimmed, and
+/// without a byte-order mark. A passphrase of only whitespace is unchanged.
 pub(crate) fn normalised(given: &Secret) -> Secret {
     let text = given.expose();
     let text = text.strip_prefix(MARK).unwrap_or(text).trim().chars();
@@ -24,8 +24,9 @@ pub(crate) fn normalised(given: &Secret) -> Secret {
     }
 }
 
-/// What the key of a chain may follow from if this passphrase was meant, the likely form first. Earlier releases took a passphrase as it came, so it is
-/// among them as it is. Each form costs a derivation only if the chain is older, or the passphrase is wrong.
+/// Returns the forms of a passphrase to try, most likely first. They include the given form,
+/// because earlier releases did not normalise. The extra forms cost a derivation only if the chain
+/// is older or the passphrase is wrong.
 pub(crate) fn spellings(given: &Secret) -> Vec<Secret> {
     let normal = normalised(given);
     let letters = || normal.expose().chars();
@@ -45,9 +46,10 @@ pub(crate) fn spellings(given: &Secret) -> Vec<Secret> {
     different
 }
 
-/// A form of a passphrase. Its memory is reserved at once: a text that grows leaves copies behind, which nobody clears.
+/// Collects characters into a secret. Allocates once, because a growing string leaves copies that
+/// are never zeroed.
 fn collect(of: &Secret, letters: impl Iterator<Item = char>) -> Secret {
-    // Composing letters, or taking them apart, makes a text at most three times as long.
+    // Composition or decomposition at most triples the length.
     let most = 3 * of.expose().len() + MARK.len_utf8();
     let mut text = String::with_capacity(most);
     text.extend(letters);

@@ -1,5 +1,5 @@
-//! Encrypted objects that were ever written are read for ever. `tests/compat/encryption-v1` holds the key info object and the manifest of a chain whose
-//! passphrase is `one passphrase`.
+//! Checks that encrypted objects of every version stay readable. `tests/compat/encryption-v1` holds
+//! the key info object and the manifest of a chain whose passphrase is `one passphrase`.
 
 use bytes::Bytes;
 use holdfast_env::Env;

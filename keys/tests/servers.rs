@@ -1,4 +1,5 @@
-//! Real services: OpenBao's transit engine, which is Vault's, and a server with the API of AWS KMS.
+//! Tests against real services: OpenBao, which has Vault's transit engine, and a server with the
+//! AWS KMS API.
 
 use holdfast_env::Env;
 use holdfast_format::{DataKey, KeyInfo};
@@ -21,7 +22,7 @@ async fn create(given: &KeyRing) -> (DataKey, KeyInfo) {
     service().create(FULL, given).await.expect("wraps")
 }
 
-/// What opening fails with; it shows no secret.
+/// Returns the error from opening the chain, and asserts that it contains no secret.
 async fn refused(info: &KeyInfo, uri: &str, secret: &str) -> Fault {
     let opened = service().open(info, &ring(&[uri])).await;
     let fault = opened.map(|key| key.id()).expect_err("refused");
@@ -68,7 +69,7 @@ async fn openbao_wraps_and_unwraps() {
     let fault = refused(&info, &tls, bao.secret()).await;
     assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");
 
-    // Bound to its chain: the wrap of one is no wrap of another.
+    // A wrap is bound to its chain, and does not work in another.
     let (_, another) = create(&ring(&[&uri])).await;
     let mut mixed = another.clone();
     mixed.wraps.clone_from(&info.wraps);
@@ -89,7 +90,7 @@ async fn aws_kms_wraps_and_unwraps() {
     let open = async |uri: &str| service().open(&info, &ring(&[uri])).await;
     assert_eq!(open(&uri).await.expect("opens").expose(), key.expose());
 
-    // The same key by another name, and by way of a role.
+    // The same key through an alias, and through a role.
     aws.alias("backup", &id);
     assert!(open(&aws.uri("alias/backup")).await.is_ok());
     let role = format!("{uri}&ASSUME_ROLE=arn:aws:iam::000000000000:role/backup;external_id=x");

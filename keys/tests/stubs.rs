@@ -1,5 +1,5 @@
-//! Every service as a stub in this process: what is asked of it, what comes back, and what becomes of refusals. (Google Cloud KMS and Azure Key
-//! Vault can be had as stubs only; the others are tested for real in `servers.rs`.)
+//! Tests every service against an in-process stub: requests, responses and refusals. Google Cloud
+//! KMS and Azure Key Vault exist only as stubs; `servers.rs` tests the others against real servers.
 
 use async_trait::async_trait;
 use base64::Engine;
@@ -16,23 +16,24 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 const FULL: &str = "2026/11/23-190800.50";
-/// Part of every secret that is given; seen in no error.
+/// A part of every secret. It must not appear in any error.
 const CANARY: &str = "hunter2";
 
-/// What the stubs do.
+/// The behaviour of the stubs.
 #[derive(Debug, Default)]
 struct Script {
     /// Hosts that do not answer.
     dead: Vec<&'static str>,
     /// Hosts that refuse, with a status.
     refusing: BTreeMap<&'static str, u16>,
-    /// Answers that are given in the place of the next ones, whoever is asked: status and body.
+    /// The status and body of the next responses, which override those of any service.
     next: VecDeque<(u16, String)>,
-    /// Requests so far: method, URI, headers that matter.
+    /// The requests so far: method, URI and relevant headers.
     asked: Vec<String>,
 }
 
-/// All services: each wraps by writing its own mark, its key's name and the context before the key, and takes off what it wrote.
+/// Stubs of all services. Each wraps a key by prefixing its own mark, the key's name and the
+/// context, and unwraps by removing them.
 #[derive(Debug, Clone, Default)]
 struct Services(Arc<Mutex<Script>>);
 
@@ -289,7 +290,7 @@ async fn wrong_missing_and_unneeded_keys_have_errors_of_their_own() {
         fault.message.contains("not encrypted with a passphrase"),
         "{fault}"
     );
-    // A wrap that somebody put there who does not have the key.
+    // A wrap inserted without the data key.
     let (_, other) = world.create(&ring("", &[AWS])).await;
     let mut forged = kms_only.clone();
     forged.wraps.clone_from(&other.wraps);
@@ -304,10 +305,10 @@ async fn one_region_may_be_out_of_reach() {
     world.script(|script| script.dead.push("amazonaws"));
     let opened = world.keys.open(&info, &ring("", &[AWS, GCP])).await;
     assert_eq!(opened.expect("by the other").id(), key.id());
-    // And if there is no other: it may pass.
+    // If there is no other key, the error is retryable.
     let fault = world.refused(&info, &ring("", &[AWS])).await;
     assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");
-    // A new chain is not made with less than was asked for.
+    // A new chain is not created unless all requested keys wrap it.
     let made = world.keys.create(FULL, &ring("", &[GCP, AWS])).await;
     assert_eq!(made.expect_err("unreachable").code, ErrorCode::Unavailable);
     world.script(|script| {
@@ -371,7 +372,7 @@ async fn a_busy_service_is_asked_again_and_a_disabled_key_is_named() {
         (AZURE_MACHINE, azure(403, "KeyDisabled")),
     ] {
         let (_, info) = world.create(&ring("", &[uri])).await;
-        // The machine's identity is asked for first.
+        // The first request fetches the machine's identity.
         let login = (200, json!({ "access_token": "token-hunter2" }).to_string());
         let login = (uri == AZURE_MACHINE).then_some(login);
         world.script(|script| script.next.extend(login.into_iter().chain([disabled])));

@@ -15,7 +15,7 @@ use std::process::Command;
 
 const FULL: &str = "2026/11/23-190800.50";
 
-/// Makes an AES key that cannot leave the token.
+/// Creates an AES key that cannot leave the token.
 fn make_key(token: &SoftToken, label: &str) {
     let library = Pkcs11::new(token.module()).expect("the library");
     // It may have been initialised by the code under test before.
@@ -39,7 +39,8 @@ fn make_key(token: &SoftToken, label: &str) {
         .expect("a key");
 }
 
-/// The library looks for its configuration in the environment, which only a process that is about to start can be given.
+/// The library reads its configuration from the environment, which can only be set for a new
+/// process.
 #[test]
 fn a_token_wraps_and_unwraps() {
     if std::env::var_os("SOFTHSM2_CONF").is_none() {
@@ -110,7 +111,7 @@ async fn wraps_and_unwraps(token: &SoftToken) {
         assert!(!fault.to_string().contains(token.pin()), "{fault}");
         assert_ne!(fault.code, ErrorCode::Internal);
     }
-    // Bound to its chain.
+    // A wrap is bound to its chain.
     let (_, another) = service.create(FULL, &ring(&own)).await.expect("wraps");
     let mut mixed = another.clone();
     mixed.wraps.clone_from(&info.wraps);

@@ -1,4 +1,5 @@
-//! A restore and a backup of 1,000,000 spans: what they cost in memory, in the snapshot, and per checkpoint.
+//! Measures a restore and a backup of 1,000,000 spans: memory, snapshot size and cost per
+//! checkpoint.
 //!
 //! `cargo run --release -p holdfast-ledger --example million`
 
@@ -114,7 +115,7 @@ impl Cluster {
         }
     }
 
-    /// One checkpoint for every lease, with two objects for each span: one inside, one at its end.
+    /// Reports one checkpoint per lease. Each span gets two objects: one midway and one at its end.
     fn work(&mut self, job: JobId, half: bool) {
         let leased: Vec<_> = self
             .ledger
@@ -244,7 +245,7 @@ fn relations(batch: u64) -> Vec<Relation> {
     }]
 }
 
-/// A bound as a sealed 24-byte key would be.
+/// Returns a bound that resembles a sealed 24-byte key.
 fn bound(number: u64, of: u64) -> SealedBytes {
     if number == 0 || number == of {
         return SealedBytes::open_end();

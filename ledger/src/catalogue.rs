@@ -1,4 +1,4 @@
-//! The layers that this cluster has written. The truth is in the collections; this is what the cluster knows by itself.
+//! The cluster's own record of the layers that it has written. The collections are authoritative.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 pub struct LayerRecord {
     /// The collection's URI.
     pub collection: String,
-    /// Its place in the collection.
+    /// Its path in the collection.
     pub path: LayerPath,
     /// The layer that it continues; `None` for a full.
     pub parent: Option<ParentLayer>,
     /// The source that it holds.
     pub source: SourceName,
-    /// What of it.
+    /// The databases or tables that it covers.
     pub target: Target,
     /// How many stores it is spread over.
     pub stores: u16,
@@ -28,7 +28,8 @@ pub struct LayerRecord {
     pub end: Hlc,
     /// Whether every version in the window is kept.
     pub history: bool,
-    /// Whether its members keep their history from its end on, as far as only its job could tell: without, no incremental can follow.
+    /// Whether its members retain history from its end on, which only its job could determine. If
+    /// not, no incremental can follow.
     pub keeps_history: bool,
     /// The job that wrote it.
     pub job: JobId,
@@ -42,7 +43,7 @@ pub struct LayerRecord {
     pub logical: ByteCount,
     /// Stored bytes of its objects.
     pub stored: ByteCount,
-    /// Its objects.
+    /// The number of its objects.
     pub objects: u64,
     /// When it was committed.
     pub committed_at: Timestamp,
@@ -55,17 +56,17 @@ pub struct Catalogue {
 }
 
 impl Catalogue {
-    /// Every layer.
+    /// Iterates over all layers.
     pub fn iter(&self) -> impl Iterator<Item = &LayerRecord> {
         self.collections.values().flat_map(BTreeMap::values)
     }
 
-    /// The collections that hold a layer.
+    /// Returns the collections that hold a layer.
     pub fn collections(&self) -> impl Iterator<Item = &str> {
         self.collections.keys().map(String::as_str)
     }
 
-    /// The layers of a collection, by path.
+    /// Returns the layers of a collection, sorted by path.
     pub fn of_collection(&self, collection: &str) -> impl DoubleEndedIterator<Item = &LayerRecord> {
         self.collections
             .get(collection)
@@ -73,14 +74,15 @@ impl Catalogue {
             .flat_map(BTreeMap::values)
     }
 
-    /// The layer at a path.
+    /// Returns the layer at a path.
     #[must_use]
     pub fn layer(&self, collection: &str, path: &LayerPath) -> Option<&LayerRecord> {
         self.collections.get(collection)?.get(path)
     }
 
-    /// The known layers of the chain headed by the full in `subdir`, by their ends. Of those that end alike the last one starts last: it is
-    /// the one that was backed up, and the others are compactions.
+    /// Returns the known layers of the chain whose full is in `subdir`, sorted by end and then by
+    /// start. Among layers with the same end, the last is the original and the others are
+    /// compactions.
     #[must_use]
     pub fn chain(&self, collection: &str, subdir: &str) -> Vec<&LayerRecord> {
         let Some(layers) = self.collections.get(collection) else {
@@ -95,13 +97,13 @@ impl Catalogue {
         chain
     }
 
-    /// The newest known layer of a chain, which the next incremental continues.
+    /// Returns the newest known layer of a chain, which the next incremental continues.
     #[must_use]
     pub fn newest(&self, collection: &str, subdir: &str) -> Option<&LayerRecord> {
         self.chain(collection, subdir).pop()
     }
 
-    /// Forgets the layers of a chain, and gives the jobs that wrote them.
+    /// Removes the layers of a chain, and returns the jobs that wrote them.
     pub(crate) fn remove_chain(&mut self, collection: &str, subdir: &str) -> Vec<JobId> {
         let Some(layers) = self.collections.get_mut(collection) else {
             return Vec::new();
@@ -120,7 +122,7 @@ impl Catalogue {
         jobs
     }
 
-    /// Takes a layer in; one that is there already stays as it is.
+    /// Inserts a layer, unless it already exists.
     pub(crate) fn insert(&mut self, layer: LayerRecord) {
         self.collections
             .entry(layer.collection.clone())

@@ -1,4 +1,4 @@
-//! Who needs a chain, so that it cannot be removed now.
+//! The uses of a chain that block its removal.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,12 +8,12 @@ use holdfast_types::{HoldId, JobId, JobKind, SourceName};
 use crate::job::Job;
 use crate::ledger::Ledger;
 
-/// What keeps a chain from being removed.
+/// The reason why a chain cannot be removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChainUse {
-    /// A job that writes, reads or removes it, or whose leftovers in it are not swept yet.
+    /// A job that writes, reads or removes the chain, or has not been swept yet.
     Job(JobId, JobKind),
-    /// A hold that keeps the history of a source for the next incremental on it.
+    /// A hold that retains a source's history for the chain's next incremental.
     Hold(HoldId, SourceName),
 }
 
@@ -30,7 +30,7 @@ impl fmt::Display for ChainUse {
 }
 
 impl Ledger {
-    /// The chains of a collection that are needed at present, by the directories of their fulls.
+    /// Returns the chains of a collection that are in use, keyed by the directory of their full.
     #[must_use]
     pub fn chains_in_use(&self, collection: &str) -> BTreeMap<&str, ChainUse> {
         let mut used = BTreeMap::new();
@@ -42,7 +42,7 @@ impl Ledger {
                 used.insert(chain.layer.full.as_str(), what);
             }
         }
-        // What a job does is more to the point, and is over sooner.
+        // Prefer to report a job: it is more informative, and ends sooner.
         for job in self.unsettled_jobs() {
             if job.spec.collection() == collection && (job.needs_sweep() || !job.is_over()) {
                 for chain in job.chains_in_use() {
@@ -59,12 +59,12 @@ impl Job {
         self.state.is_terminal()
     }
 
-    /// The chains that it has to do with and that are still there.
+    /// Returns the job's chains that have not expired yet.
     fn chains_in_use(&self) -> impl Iterator<Item = &str> {
         (self.spec.chains()).filter(|chain| !self.expired().contains_key(*chain))
     }
 
-    /// Whether it is to remove a chain, and has not done so yet.
+    /// Returns whether the job has yet to remove the chain.
     pub(crate) fn is_to_expire(&self, collection: &str, chain: &str) -> bool {
         self.kind() == JobKind::Expire
             && !self.is_over()

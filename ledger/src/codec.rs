@@ -38,7 +38,8 @@ pub fn encode_command(command: &Command) -> Vec<u8> {
 /// Decodes a command.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] for bytes that are not a command, [`ErrorCode::Unsupported`] for a newer version's.
+/// [`ErrorCode::Corrupted`] for bytes that are not a command, [`ErrorCode::Unsupported`] for a
+/// newer version's.
 pub fn decode_command(bytes: &[u8]) -> Result<Command, Fault> {
     decode("command", bytes)
 }
@@ -52,7 +53,8 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 /// Decodes an outcome.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] for bytes that are not an outcome, [`ErrorCode::Unsupported`] for a newer version's.
+/// [`ErrorCode::Corrupted`] for bytes that are not an outcome, [`ErrorCode::Unsupported`] for a
+/// newer version's.
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, Fault> {
     decode("outcome", bytes)
 }
@@ -107,7 +109,7 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
 
 /// Decodes a positional value that fills the bytes.
 pub(crate) fn decode_positional<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
-    // The error names a kind of damage, never content.
+    // The error describes the damage, and never includes content.
     let (value, rest) =
         postcard::take_from_bytes(bytes).map_err(|error| corrupted(error.to_string()))?;
     check_end(rest).map(|()| value)
@@ -147,7 +149,8 @@ thread_local! {
     static INSIDE_BATCH: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Decodes the actions of a batch, and refuses a batch among them: a few bytes each, nested batches would exhaust the stack.
+/// Decodes the actions of a batch, and rejects nested batches. At a few bytes per level, they could
+/// exhaust the stack.
 pub(crate) fn flat_batch<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Action>, D::Error> {

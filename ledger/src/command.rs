@@ -1,5 +1,5 @@
-//! Every change to the cluster's state. Commands are the only thing raft replicates; whatever the state machine needs to know
-//! of the outside (the time, a new id) was put into the command by its proposer.
+//! The commands that change the cluster's state. Raft replicates only commands, so the proposer
+//! includes every external input, such as the time or a new id.
 
 use holdfast_types::{
     ByteCount, ClusterId, ConnectionName, ConnectionRecord, ControlVerb, Digest, Epoch, Fault,
@@ -17,16 +17,18 @@ use crate::keep::LastExpiry;
 use crate::settings::Setting;
 use crate::version_1;
 
-/// Which commands this release reads: one more with each release that adds to [`Action`] or [`ReportBody`]. What the leader proposes by itself waits
-/// until every coordinator reads it, see [`Action::RaiseLevel`]; what a person asks for is refused meanwhile, see [`Action::level`].
+/// The level of commands that this release can read. It increases with each release that extends
+/// [`Action`] or [`ReportBody`]. The leader proposes a new command on its own only once every
+/// coordinator can read it (see [`Action::RaiseLevel`]). Until then, user requests that need it are
+/// refused (see [`Action::level`]).
 pub const COMMAND_LEVEL: u32 = 1;
 
-/// A change, with the time at which its proposer made it. Times are for people and for retention, never for safety.
+/// A change and the time of its proposal. Times serve display and retention, never safety.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// The proposer's wall clock.
     pub at: Timestamp,
-    /// What changes.
+    /// The change.
     pub action: Action,
     /// The call that asked for it. If the command takes effect, this enters the audit log, and the
     /// caller owns the job or schedule that the command creates.
@@ -34,7 +36,8 @@ pub struct Command {
     pub call: Option<Box<AuditEntry>>,
 }
 
-/// What changes. Append variants at the end only: their order is part of the encoding.
+/// A change to the ledger. Add variants only at the end, because their order is part of the
+/// encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// Gives the cluster its identity; refused if it has one.
@@ -42,8 +45,8 @@ pub enum Action {
         /// The identity.
         cluster: ClusterId,
     },
-    /// Several changes in one step, in order. Each has its own outcome; a refused one does not stop the rest. Batches do not nest: one
-    /// inside another is refused, and is not even decoded.
+    /// Applies several changes in one step, in order. Each has its own outcome, and a refusal does
+    /// not stop the rest. A nested batch is refused without being decoded.
     Batch(#[serde(deserialize_with = "crate::codec::flat_batch")] Vec<Action>),
 
     /// Registers a source, refused if the name is taken.
@@ -53,16 +56,16 @@ pub enum Action {
     },
     /// Replaces the members of a source.
     UpdateSource {
-        /// The source, as it shall be.
+        /// The new definition of the source.
         source: SourceRecord,
         /// Lets members move to other addresses while jobs work on them, and releases the holds on
         /// the servers that they leave. Without it, the change is refused while a job is at work.
         #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
         track_moves: bool,
     },
-    /// Forgets a source; refused while a job works on it.
+    /// Removes a source; refused while a job works on it.
     DropSource {
-        /// Which.
+        /// The source to remove.
         source: SourceName,
         /// Releases the holds that remain on its servers, instead of abandoning them.
         #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
@@ -76,69 +79,71 @@ pub enum Action {
         value: u64,
     },
 
-    /// A worker process announces itself. Refused with `AlreadyExists` while another incarnation of the same id is registered.
+    /// Registers a worker process. Refused with `AlreadyExists` while another incarnation of the
+    /// same id is registered.
     RegisterWorker {
         /// Its id.
         worker: WorkerId,
-        /// Which life of it.
+        /// The incarnation of its process.
         incarnation: Incarnation,
-        /// Where it is.
+        /// Its locality.
         locality: Locality,
-        /// How many tasks it takes at once.
+        /// Its maximum number of concurrent tasks.
         slots: u32,
-        /// Its version, for people.
+        /// Its version, for display.
         version: String,
     },
-    /// The leader has not heard of a worker for longer than a lease lasts, or the worker said goodbye: all its leases end. Uncommitted work of
-    /// a worker that did not say goodbye counts as lost.
+    /// Ends all leases of a worker that shut down, or was silent for longer than a lease. Without a
+    /// clean shutdown, its uncommitted work counts as lost.
     ExpireWorker {
         /// Its id.
         worker: WorkerId,
-        /// Which life of it; ignored if a newer one is registered.
+        /// The incarnation to expire. The command is ignored if a newer one is registered.
         incarnation: Incarnation,
-        /// Whether it said goodbye, so that nothing was in flight.
+        /// Whether it shut down cleanly, with nothing in flight.
         clean: bool,
     },
 
-    /// Accepts a job. The same request key gives the job that it gave before.
+    /// Accepts a job. A repeated request key returns the existing job.
     SubmitJob {
         /// The new job's id.
         job: JobId,
         /// The new job's hold, if it needs one.
         hold: HoldId,
-        /// What it is to do.
+        /// The job's specification.
         spec: Box<JobSpec>,
         /// The client's idempotency key.
         request: Option<RequestKey>,
     },
-    /// The leader takes a pending job up.
+    /// Starts a pending job.
     StartJob {
-        /// Which.
+        /// The job to start.
         job: JobId,
     },
-    /// An operator's (or the leader's) request.
+    /// Pauses, resumes or cancels a job, for an operator or the leader.
     ControlJob {
-        /// Which job.
+        /// The job to control.
         job: JobId,
         /// The requested action.
         verb: ControlVerb,
-        /// Why, shown with the job.
+        /// The reason, which is shown with the job.
         reason: Option<String>,
     },
-    /// A permanent error outside of any task.
+    /// Fails a job because of a permanent error outside any task.
     FailJob {
-        /// Which job.
+        /// The job to fail.
         job: JobId,
         /// The error.
         fault: Fault,
     },
 
-    /// Leases tasks. Each is refused by itself if the task is not ready or the worker is gone or full.
+    /// Leases tasks. An individual grant is refused if its task is not ready, or its worker is gone
+    /// or full.
     GrantLeases {
         /// The grants.
         grants: Vec<Grant>,
     },
-    /// Workers' reports, in the order of their arrival. Each is accepted or refused by itself.
+    /// Workers' reports, in order of arrival. Each is accepted or refused individually.
     Reports {
         /// The reports.
         reports: Vec<Report>,
@@ -146,179 +151,189 @@ pub enum Action {
 
     /// A sealed part of a layer's file list is durable in the collection.
     PartWritten {
-        /// Which job.
+        /// The backup job.
         job: JobId,
-        /// Which part: parts of a job count from 0.
+        /// The part's number within the job, from 0.
         part: u32,
         /// The object.
         object: PartRef,
     },
-    /// The manifest of a backup is durable in the collection: the layer exists, and the job has succeeded.
+    /// The manifest of a backup is durable in the collection: the layer exists, and the job has
+    /// succeeded.
     LayerCommitted {
-        /// Which job.
+        /// The backup job.
         job: JobId,
         /// Digest of the manifest.
         manifest: Digest,
         /// Its length.
         length: ByteCount,
     },
-    /// A member has let go of a hold.
+    /// A member has released a hold.
     HoldReleased {
-        /// Which hold.
+        /// The released hold.
         hold: HoldId,
-        /// On which member.
+        /// The member that released it.
         member: MemberName,
     },
-    /// Objects that no manifest names were removed after a job's end.
+    /// After a job ended, the objects that no manifest refers to were removed.
     JobSwept {
-        /// Which job.
+        /// The swept job.
         job: JobId,
-        /// How many objects.
+        /// The number of removed objects.
         objects: u64,
-        /// Their bytes.
+        /// Their total size.
         bytes: ByteCount,
     },
     /// Forgets terminal jobs older than the retention setting, with their request keys.
     ForgetJobs {
-        /// Which.
+        /// The jobs to forget.
         jobs: Vec<JobId>,
     },
-    /// A member knows that a chain's layer is durable, and may let go of the history up to its end.
+    /// A member has advanced a chain's hold to a durable layer, and may discard the history up to
+    /// its end.
     HoldAdvanced {
         /// The chain's hold.
         hold: HoldId,
-        /// Which member.
+        /// The member that advanced the hold.
         member: MemberName,
-        /// Which layer.
+        /// The durable layer.
         layer: LayerPath,
     },
-    /// An operator gives a chain's hold up: no incremental can be appended to the chain any more.
+    /// Drops a chain's hold at an operator's request. No incremental can then be appended to the
+    /// chain.
     DropHold {
-        /// Which.
+        /// The hold to drop.
         hold: HoldId,
     },
-    /// Makes a schedule, or a pair.
+    /// Creates a schedule, or a pair of them.
     CreateSchedule {
-        /// What.
+        /// The new schedule.
         schedule: Box<NewSchedule>,
-        /// Nothing is made if there is one of that label.
+        /// Whether to do nothing if a schedule with this label exists.
         if_not_exists: bool,
     },
-    /// Changes a schedule, and what it shares with its pair.
+    /// Changes a schedule, and the settings that it shares with its partner.
     AlterSchedule {
-        /// Which; either of a pair.
+        /// The schedule to change; either of a pair.
         schedule: ScheduleId,
-        /// What changes.
+        /// The changes.
         change: Box<ScheduleChange>,
     },
-    /// An operator's request.
+    /// Pauses, resumes, runs or drops a schedule.
     ControlSchedule {
-        /// Which schedule.
+        /// The schedule to control.
         schedule: ScheduleId,
         /// The requested action.
         verb: ScheduleVerb,
     },
-    /// The leader has found a schedule's next regular time.
+    /// Records a schedule's next regular time, which the leader computed.
     PlanSchedule {
-        /// Which schedule.
+        /// The schedule.
         schedule: ScheduleId,
-        /// The time.
+        /// The next regular time.
         next: Timestamp,
     },
-    /// A run that was due has begun, or could not. Refused if none was due then.
+    /// Records whether a due run has started. Refused if no run was due at that time.
     FireSchedule {
-        /// Which schedule.
+        /// The schedule.
         schedule: ScheduleId,
-        /// When it was due.
+        /// The time at which the run was due.
         due: Timestamp,
         /// The next regular time.
         next: Timestamp,
-        /// What became of the run.
+        /// The result of starting the run.
         result: Box<RunResult>,
-        /// Of incrementals: which of the schedule's keys opened the chain, as [`crate::ScheduleRecord::keys_version`]; `None` if nobody knows.
+        /// For incrementals, the [`crate::ScheduleRecord::keys_version`] of the keys that opened
+        /// the chain; `None` if unknown.
         opened_by: Option<u32>,
     },
-    /// Stores a connection. A new one is refused if the name is taken; an old one is replaced, and to another place only while no job uses it.
+    /// Creates or replaces a connection. Creation is refused if the name is taken. The address can
+    /// change only while no job uses the connection.
     PutConnection {
         /// The connection.
         connection: ConnectionRecord,
-        /// Whether there must be one of this name already; otherwise there must be none.
+        /// Whether to replace an existing connection. If not, the name must be new.
         alter: bool,
     },
-    /// Forgets a connection; refused while a job uses it.
+    /// Removes a connection; refused while a job uses it.
     DropConnection {
-        /// Which.
+        /// The connection to remove.
         connection: ConnectionName,
     },
-    /// Makes a user, or gives one another password. A new one is refused if the name is taken; of an old one the time of making stays.
+    /// Creates a user or changes a password. Creation is refused if the name is taken. An existing
+    /// user keeps its creation time.
     PutUser {
         /// The user.
         user: UserRecord,
-        /// Whether there must be one of this name already; otherwise there must be none.
+        /// Whether to change an existing user. If not, the name must be new.
         alter: bool,
     },
     /// Forgets a user, with their roles and login tokens.
     DropUser {
-        /// Which.
+        /// The user to remove.
         user: UserName,
     },
-    /// The leader is about to remove a chain of an expiry: from now on the job is neither paused nor over before that has ended, however it ends.
+    /// The leader is about to remove a chain. The expiry job can neither pause nor end until that
+    /// removal ends, with any result.
     BeginExpiry {
-        /// Which job.
+        /// The expiry job.
         job: JobId,
         /// The chain, by the directory of its full.
         chain: String,
     },
-    /// A chain of an expiry is removed, as far as its stores let it go, and nobody takes it for a backup any more.
+    /// A chain was removed as far as its stores allow, and no longer counts as a backup.
     ChainExpired {
-        /// Which job.
+        /// The expiry job.
         job: JobId,
         /// The chain, by the directory of its full.
         chain: String,
-        /// What became of it.
+        /// The result of the removal.
         removed: ExpiredChain,
-        /// Why something stayed, for people.
+        /// The reason why some objects remain, for display.
         note: Option<String>,
     },
     /// Changes how long the chains of a schedule are kept.
     KeepChains {
-        /// Which; either of a pair.
+        /// The schedule to change; either of a pair.
         schedule: ScheduleId,
-        /// What changes.
+        /// The change to the retention.
         change: KeepChange,
     },
-    /// What a schedule no longer keeps was looked for. Refused if that was not due.
+    /// The leader has checked for a schedule's expired chains. Refused if no expiry was due.
     ExpiryBegun {
-        /// The schedule of fulls.
+        /// The full schedule.
         schedule: ScheduleId,
-        /// Since when it was due.
+        /// The time at which the expiry became due.
         due: Timestamp,
-        /// What came of it.
+        /// The result of the check.
         result: LastExpiry,
     },
-    /// A server that a member has left keeps a hold no longer, or is the member's present one under another address.
+    /// A hold was released on a member's former server, or that server is the member's current one
+    /// under another address.
     FormerHoldReleased {
-        /// Which hold.
+        /// The hold.
         hold: HoldId,
-        /// Whose server it was.
+        /// The member that left the server.
         member: MemberName,
-        /// The address.
+        /// The member's former address.
         address: String,
     },
-    /// The leader cannot do something for a job because of somebody who is away, slow or full, or finds no worker for a part of it. Told now
-    /// and then for as long as that lasts; the job fails when it has waited for too long.
+    /// The leader cannot act for a job because a party is unreachable, slow or full, or it finds no
+    /// worker for a part of the job. Proposed periodically while the outage lasts. The job fails if
+    /// it waits too long.
     JobWaits {
-        /// Which job.
+        /// The waiting job.
         job: JobId,
-        /// The member whose part of the job waits; `None`: a part that is of no member.
+        /// The member whose part of the job waits; `None` for a part that belongs to no member.
         member: Option<u32>,
-        /// Who is to blame.
+        /// The responsible party.
         party: Party,
-        /// What fails.
+        /// The error.
         fault: Fault,
     },
-    /// Every coordinator reads commands of this level: they may be proposed from now on, whoever is away. The leader has heard it from all of
-    /// them, so that this command is the first one that an older release would not know.
+    /// Allows commands of this level from now on, even while a coordinator is unreachable. The
+    /// leader proposes this after all coordinators have confirmed support, so it is the first
+    /// command that an older release could not read.
     RaiseLevel {
         /// See [`COMMAND_LEVEL`].
         level: u32,
@@ -353,40 +368,40 @@ impl Action {
     }
 }
 
-/// One lease to give.
+/// A lease to grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     /// The task.
     pub task: TaskId,
-    /// To whom.
+    /// The worker that gets the lease.
     pub worker: WorkerId,
-    /// To which life of it.
+    /// The worker's incarnation.
     pub incarnation: Incarnation,
 }
 
-/// What a worker says of a task it holds.
+/// A worker's report about a task that it holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The task.
     pub task: TaskId,
-    /// The lease under which it speaks; refused if it is not the current one.
+    /// The epoch of the lease. The report is refused unless it is current.
     pub epoch: Epoch,
-    /// What it says.
+    /// The report's content.
     pub body: ReportBody,
 }
 
-/// What a worker says of a task.
+/// The content of a worker's report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReportBody {
-    /// Part of a plan. Batches count from 0 within a lease; a new lease starts over.
+    /// A batch of a plan. Batches are numbered from 0 within each lease.
     Plan {
         /// The batch's number.
         sequence: u32,
-        /// Relations on the member that this plan speaks of.
+        /// The member's relations that the plan covers.
         relations: Vec<Relation>,
-        /// Spans in order: of each relation, from the open start to the open end.
+        /// The spans in order. Those of each relation run from the open start to the open end.
         spans: Vec<PlannedSpan>,
-        /// Whether this was the last batch: the task is done.
+        /// Whether this is the last batch, which finishes the task.
         last: bool,
     },
     /// Durable progress.
@@ -398,17 +413,19 @@ pub enum ReportBody {
         /// Digest found by a finish task.
         fingerprint: Option<Digest>,
     },
-    /// The worker gives the lease back, as it was told to or because it shuts down. Nothing is in flight any more.
+    /// The worker returns the lease, on request or because it is shutting down. Nothing is in
+    /// flight.
     Released,
-    /// The task failed, as older releases say it: its job fails after a number of failures, and a full disk pauses it. From this release on it is
-    /// said only while a coordinator cannot read [`Self::FailedBy`], and only of errors that do not pass.
+    /// A task failure in the form that older releases use. The job fails after several failures,
+    /// and a full disk pauses it. This release sends it only for permanent errors, and only while a
+    /// coordinator cannot read [`Self::FailedBy`].
     Failed {
-        /// Why.
+        /// The error.
         fault: Fault,
     },
-    /// Something that whoever asked for the job should know, though the task goes on under its lease.
+    /// Information for the user who submitted the job. The task continues under its lease.
     Notes {
-        /// What, for people.
+        /// The notes, for display.
         notes: Vec<String>,
         /// What will be missing at the end of the job, and why.
         #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
@@ -418,26 +435,26 @@ pub enum ReportBody {
     Findings {
         /// The progress.
         checkpoint: Checkpoint,
-        /// The damaged objects in between.
+        /// The damaged objects in the checkpoint's range.
         findings: Findings,
     },
-    /// Some of the relations that a settling span has found, which are too many for one report. Its last checkpoint brings the rest, and only
-    /// then do they count.
+    /// A batch of a settling span's relations, when they do not fit in one report. They count only
+    /// once the last checkpoint delivers the rest.
     Held {
         /// The relations.
         relations: Vec<Relation>,
     },
-    /// The task failed. Its job waits for whoever is to blame, unless waiting cannot mend it.
+    /// The task failed. Its job waits for the responsible party, unless waiting cannot help.
     FailedBy {
-        /// Who is to blame, if the worker knows.
+        /// The responsible party, if the worker knows it.
         party: Option<Party>,
-        /// Why.
+        /// The error.
         fault: Fault,
     },
 }
 
 impl ReportBody {
-    /// The progress that it tells of, if it is that of a span.
+    /// Returns the checkpoint, if the report has one.
     #[must_use]
     pub fn checkpoint(&self) -> Option<&Checkpoint> {
         match self {
@@ -450,21 +467,22 @@ impl ReportBody {
 /// Progress of a span task as a delta: everything in `[from, to)` is durable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// Where the delta starts: must be the task's present frontier.
+    /// The start of the delta, which must be the task's current frontier.
     pub from: SealedBytes,
     /// The new frontier; equal to the span's end when the span is finished.
     pub to: SealedBytes,
     /// Whether the span is finished.
     pub last: bool,
-    /// The objects that prove it (a restore has none).
+    /// The objects that hold the data. A restore has none.
     pub objects: Vec<ObjectRef>,
     /// Bytes read from the source (backup) or the collection (restore, verify).
     pub read: ByteCount,
     /// Bytes written to the collection (backup) or the source (restore).
     pub written: ByteCount,
-    /// Rows.
+    /// The number of rows.
     pub rows: RowCount,
-    /// With the last checkpoint of a settling span: where its database ended, and what the layer holds of it.
+    /// In a settling span's last checkpoint: the database's end position, and its relations in the
+    /// layer.
     pub settled: Option<SettledDatabase>,
 }
 
@@ -477,7 +495,7 @@ pub struct PartRef {
     pub length: ByteCount,
     /// Digest of the stored bytes.
     pub digest: Digest,
-    /// Objects that it lists.
+    /// The number of objects that it lists.
     pub entries: u64,
     /// The number of the store that it is in.
     pub store: u16,

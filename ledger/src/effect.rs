@@ -1,5 +1,6 @@
-//! What the leader must make happen in the world. Effects are idempotent, and every one that is still pending can be computed from
-//! the state alone ([`crate::Ledger::pending_effects`]): a new leader starts from that, and nothing is lost with the old one.
+//! The external actions that the leader must perform. Effects are idempotent, and all pending ones
+//! can be computed from the state ([`crate::Ledger::pending_effects`]), so a change of leader loses
+//! nothing.
 
 use holdfast_types::{
     Epoch, HoldId, Incarnation, JobId, LayerPath, MemberName, Position, SourceName, TaskId,
@@ -11,42 +12,45 @@ use holdfast_types::{
 pub enum Effect {
     /// Propose `StartJob` for a pending job.
     StartJob {
-        /// Which.
+        /// The job to start.
         job: JobId,
     },
-    /// The job has ready tasks: lease them to workers with free slots. A task that has failed should back off first
-    /// ([`crate::ReadyTask::backoff_until`]); the leader keeps that time, for the state has no clock.
+    /// Lease the job's ready tasks to workers with free slots. A failed task should back off first
+    /// ([`crate::ReadyTask::backoff_until`]). The leader times that, because the ledger has no
+    /// clock.
     Dispatch {
-        /// Which.
+        /// The job with ready tasks.
         job: JobId,
     },
-    /// Tell a worker to stop a task and give its lease back with `Released`. A worker that does not know the task (the grant was lost on its
-    /// way) must answer `Released` all the same. It is also pending for leases that were revoked because their job failed: their epoch is
-    /// no longer current, yet undoing, the sweep and the release of holds wait until their worker has said `Released` or has expired, so
-    /// that nothing is written behind their backs.
+    /// Ask a worker to stop a task and return its lease with `Released`. A worker that never
+    /// received the grant must also reply `Released`.
+    ///
+    /// This is also pending for leases that were revoked because their job failed, although their
+    /// epoch is no longer current. Reverting, the sweep and the release of holds wait until the
+    /// worker reports `Released` or expires, so that no write can race with them.
     StopTask {
         /// The task.
         task: TaskId,
-        /// The lease.
+        /// The lease's epoch.
         epoch: Epoch,
-        /// Who holds it.
+        /// The worker that holds the lease.
         worker: WorkerId,
-        /// Which life of it.
+        /// The worker's incarnation.
         incarnation: Incarnation,
     },
     /// Write a sealed part of the file list, then propose `PartWritten`.
     WritePart {
-        /// Which job.
+        /// The backup job.
         job: JobId,
-        /// Which part.
+        /// The part's number.
         part: u32,
     },
     /// Write the manifest (and, for a full, the LATEST pointer), then propose `LayerCommitted`.
     CommitLayer {
-        /// Which job.
+        /// The backup job.
         job: JobId,
     },
-    /// Have a worker near the member end a hold, then propose `HoldReleased`.
+    /// Have a worker near the member release a hold, then propose `HoldReleased`.
     ReleaseHold {
         /// The hold.
         hold: HoldId,
@@ -55,8 +59,8 @@ pub enum Effect {
         /// The member.
         member: MemberName,
     },
-    /// Have a hold released on a server that its member has left, unless the member is still there under its new address; then propose
-    /// `FormerHoldReleased`.
+    /// Release a hold on a member's former server, unless the new address leads to the same server.
+    /// Then propose `FormerHoldReleased`.
     ReleaseFormerHold {
         /// The hold.
         hold: HoldId,
@@ -64,10 +68,11 @@ pub enum Effect {
         source: SourceName,
         /// The member.
         member: MemberName,
-        /// The address that it had.
+        /// The member's former address.
         address: String,
     },
-    /// Have a worker near the member tell it that a layer of the hold's chain is durable, then propose `HoldAdvanced`.
+    /// Have a worker near the member advance the hold to a durable layer of its chain, then propose
+    /// `HoldAdvanced`.
     AdvanceHold {
         /// The chain's hold.
         hold: HoldId,
@@ -77,21 +82,24 @@ pub enum Effect {
         member: MemberName,
         /// The chain's newest layer.
         layer: LayerPath,
-        /// Where it ends on the member: history up to here may go.
+        /// The layer's end on the member. History up to here may be discarded.
         to: Position,
     },
-    /// Remove a chain of an expiry, then propose `ChainExpired`; before anything is removed propose `BeginExpiry`, and do nothing if that is refused.
+    /// Propose `BeginExpiry`, and stop if that is refused. Otherwise remove the chain, then propose
+    /// `ChainExpired`.
     ExpireChain {
-        /// Which job.
+        /// The expiry job.
         job: JobId,
         /// The chain, by the directory of its full.
         chain: String,
     },
-    /// Remove the objects of a terminal job that no manifest names, then propose `JobSwept`. If the job's manifest turns out to exist (it was
-    /// being written when the job was cancelled), propose `LayerCommitted` first: the layer is taken into the catalogue, and
-    /// everything that it names stays. Not before an own `CommitLayer` of the same job has ended.
+    /// Remove a terminal job's objects that no manifest refers to, then propose `JobSwept`. Wait
+    /// until this leader's own `CommitLayer` for the job has ended.
+    ///
+    /// The manifest may exist, if the job was cancelled while it was being written. In that case
+    /// propose `LayerCommitted` first, which adds the layer to the catalogue and keeps its objects.
     SweepJob {
-        /// Which.
+        /// The job to sweep.
         job: JobId,
     },
 }

@@ -1,8 +1,8 @@
-//! The file list of a backup on its way from checkpoints to parts in the collection.
+//! Collects a backup's file list from checkpoints, and splits it into parts.
 //!
-//! Objects of unfinished tasks stay with their task. When a task finishes they come here; when there are enough of them they are
-//! sealed: frozen in a fixed order as one part, which the leader writes to the collection. Once that is durable only
-//! the part's name and digest remain.
+//! Objects stay with their task until it finishes, and then move here. When there are enough, they
+//! are sealed: frozen in a fixed order as one part, which the leader writes to the collection. Once
+//! the part is durable, only its name and digest remain.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,17 +17,18 @@ use crate::command::PartRef;
 pub struct ManifestEntry {
     /// Index of the member in the job's specification.
     pub member: u32,
-    /// The relation, as that member numbers it.
+    /// The relation's id on that member.
     pub relation: RelationId,
     /// First key that the checkpoint of this object covers.
     pub from: SealedBytes,
-    /// First key after it.
+    /// The exclusive end of that range.
     pub to: SealedBytes,
     /// The object.
     pub object: ObjectRef,
 }
 
-/// The order of a file list: by member, relation and task; within a task, as the objects were written.
+/// The order of a file list: by member, relation and task; within a task, as the objects were
+/// written.
 pub(crate) type EntryKey = (u32, RelationId, u32);
 
 /// The file list of a running backup.
@@ -40,7 +41,7 @@ pub(crate) struct FileList {
 }
 
 impl FileList {
-    /// Takes the objects of a finished task.
+    /// Adds the objects of a finished task.
     pub(crate) fn add(&mut self, key: EntryKey, entries: Vec<ManifestEntry>) {
         if !entries.is_empty() {
             self.unsealed_entries += entries.len() as u64;
@@ -48,8 +49,9 @@ impl FileList {
         }
     }
 
-    /// Freezes about `limit` objects (whole tasks) as the next part, if none is being written and there are at least
-    /// `minimum`. A part lists objects of one store, in which it is itself: `store_of` tells that of a member. Returns whether there is a new part.
+    /// Seals about `limit` objects (whole tasks) as the next part, if no part is being written and
+    /// there are at least `minimum`. A part lists the objects of one store, and is written to that
+    /// store. `store_of` returns a member's store. Returns whether a part was sealed.
     pub(crate) fn seal(&mut self, minimum: u64, limit: u64, store_of: impl Fn(u32) -> u16) -> bool {
         if self.sealed.is_some() || self.unsealed_entries < minimum.max(1) {
             return false;
@@ -72,7 +74,7 @@ impl FileList {
         true
     }
 
-    /// The number and the objects of the part that is to be written.
+    /// Returns the number and the objects of the part to write.
     pub(crate) fn sealed(&self) -> Option<(u32, &Arc<Vec<ManifestEntry>>)> {
         let number = u32::try_from(self.parts.len()).unwrap_or(u32::MAX);
         self.sealed.as_ref().map(|entries| (number, entries))
@@ -84,30 +86,30 @@ impl FileList {
         sealed.chain(self.unsealed.values().flatten())
     }
 
-    /// The sealed part is durable.
+    /// Records that the sealed part is durable.
     pub(crate) fn written(&mut self, part: PartRef) {
         self.sealed = None;
         self.parts.push(part);
     }
 
-    /// The parts that are durable, in order.
+    /// Returns the durable parts, in order.
     pub(crate) fn parts(&self) -> &[PartRef] {
         &self.parts
     }
 
-    /// Whether every object stands in a durable part.
+    /// Returns whether every object is in a durable part.
     pub(crate) fn is_drained(&self) -> bool {
         self.sealed.is_none() && self.unsealed.is_empty()
     }
 
-    /// Objects that are here: unsealed, sealed, and in parts.
+    /// Returns the numbers of unsealed, sealed and written objects.
     pub(crate) fn counts(&self) -> (u64, u64, u64) {
         let sealed = self.sealed.as_ref().map_or(0, |entries| entries.len());
         let written = self.parts.iter().map(|part| part.entries).sum();
         (self.unsealed_entries, sealed as u64, written)
     }
 
-    /// Objects found in the unsealed lists, counted one by one.
+    /// Recounts the unsealed objects from their lists.
     pub(crate) fn recount(&self) -> u64 {
         self.unsealed
             .values()
@@ -115,7 +117,7 @@ impl FileList {
             .sum()
     }
 
-    /// Drops everything that is not durable; the parts too unless they are still of use.
+    /// Drops everything that is not durable, and the parts too unless `keep_parts` is set.
     pub(crate) fn clear(&mut self, keep_parts: bool) {
         let parts = std::mem::take(&mut self.parts);
         *self = Self {

@@ -1,4 +1,4 @@
-//! Holds on sources' histories, as the cluster remembers them.
+//! The ledger's records of holds on sources' histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,27 +8,29 @@ use holdfast_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A hold: kept while its job, or the chain that it belongs to, may still need the history, then released member by member, then
-/// forgotten.
+/// A hold. It is kept while its job or chain may need the history, then released on each member,
+/// and then forgotten.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldRecord {
     /// Its id.
     pub id: HoldId,
-    /// The backup that needs it; of a chain's hold, the last one that did.
+    /// The backup that needs the hold. For a chain's hold, the last one that used it.
     pub job: JobId,
     /// The source whose history is kept.
     pub source: SourceName,
     /// All history after this is kept.
     pub position: Hlc,
-    /// When the job that made it was accepted: a hold's age is counted from here.
+    /// When the job that created the hold was accepted. The hold's age counts from here.
     pub created_at: Timestamp,
     /// The chain that it belongs to, once that has a layer.
     pub chain: Option<ChainHold>,
-    /// Once it is not needed any more: the members that may have placed it and have not yet let go.
+    /// Set once the hold is no longer needed: the members that may have it and have not released it
+    /// yet.
     pub releasing: Option<BTreeSet<MemberName>>,
 }
 
-/// What a chain's hold is for: the next incremental reads on where the chain's newest layer ended.
+/// The chain that a hold serves. The next incremental reads from the end of the chain's newest
+/// layer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChainHold {
     /// The collection's URI.
@@ -37,26 +39,27 @@ pub struct ChainHold {
     pub layer: LayerPath,
     /// The members on which it is placed.
     pub members: BTreeSet<MemberName>,
-    /// Those of them that have not yet been told that the newest layer is durable: up to where their history may go.
+    /// The members that have not yet advanced to the newest layer, each with the position up to
+    /// which it may discard history.
     pub behind: BTreeMap<MemberName, Position>,
 }
 
-/// A hold that may be on a server which its member has left: it is released there, and then forgotten.
+/// A hold that may remain on a member's former server. It is released there, and then forgotten.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerHold {
-    /// The hold. A chain's may be forgotten before this is.
+    /// The hold. A chain's hold may be forgotten before this record is.
     pub hold: HoldId,
     /// The source.
     pub source: SourceName,
-    /// Its kind.
+    /// The source's kind.
     pub kind: SourceKind,
-    /// The member as it was: its address then, and its password there.
+    /// The member's former record, with its address and password.
     pub member: MemberRecord,
     /// When the member left.
     pub since: Timestamp,
 }
 
-/// Which hold, of which member, at which address.
+/// A former hold's id, member and address.
 pub(crate) type FormerHoldKey = (HoldId, MemberName, String);
 
 impl FormerHold {
@@ -67,7 +70,8 @@ impl FormerHold {
 }
 
 impl HoldRecord {
-    /// Whether it belongs to the chain headed by the full in this directory of a collection.
+    /// Returns whether the hold belongs to the chain whose full is in this directory of the
+    /// collection.
     #[must_use]
     pub fn is_of_chain(&self, collection: &str, full: &str) -> bool {
         self.chain

@@ -1,4 +1,4 @@
-//! A job: what it is to do, where it stands, and what it has done.
+//! A job's specification, state and progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::member_state::MemberState;
 use crate::outage::Outage;
 use crate::tasks::{Lease, TaskTable};
 
-/// How many errors a job keeps for show: the newest.
+/// The number of most recent errors that a job keeps for display.
 pub(crate) const MAX_JOB_ERRORS: usize = 16;
-/// How many state changes a job keeps for show: the newest.
+/// The number of most recent state changes that a job keeps for display.
 pub(crate) const MAX_TRANSITIONS: usize = 32;
 
 /// Why a job can no longer succeed.
@@ -26,42 +26,43 @@ pub(crate) const MAX_TRANSITIONS: usize = 32;
 pub enum FailureReason {
     /// A permanent error.
     Failed(Fault),
-    /// An operator's request.
+    /// An operator cancelled it.
     Canceled,
 }
 
-/// An error that a job has met, whether or not it went on.
+/// An error that occurred in a job, fatal or not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobError {
-    /// When.
+    /// The time of the error.
     pub at: Timestamp,
-    /// In which task, if in one.
+    /// The task that failed, if any.
     pub task: Option<TaskId>,
-    /// What.
+    /// The error.
     pub fault: Fault,
 }
 
 /// A change of a job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transition {
-    /// When.
+    /// The time of the change.
     pub at: Timestamp,
-    /// From which state.
+    /// The old state.
     pub from: JobState,
-    /// To which.
+    /// The new state.
     pub to: JobState,
 }
 
-/// What a job has done so far. Every count only grows.
+/// A job's progress counters, which only increase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Counters {
     /// Bytes read from the source (backup) or the collection (restore, verify).
     pub bytes_read: ByteCount,
     /// Bytes written to the collection (backup) or the source (restore).
     pub bytes_written: ByteCount,
-    /// Upper bound of what was read twice: after a worker was lost or a task failed, all that the task's next checkpoint read.
+    /// An upper bound on the bytes read twice. It counts everything read by the first checkpoint
+    /// after a lost worker or a failed task.
     pub bytes_redone: ByteCount,
-    /// Rows.
+    /// The number of rows.
     pub rows: RowCount,
     /// Objects accepted.
     pub objects: u64,
@@ -73,7 +74,7 @@ pub struct Counters {
     pub logical: ByteCount,
     /// Estimated bytes of all spans; known once every member is planned.
     pub weight_total: u64,
-    /// The part of it that is done.
+    /// The completed part of `weight_total`.
     pub weight_done: u64,
     /// Spans planned.
     pub spans_total: u32,
@@ -91,7 +92,7 @@ pub struct Job {
     pub(crate) id: JobId,
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) request: Option<RequestKey>,
-    /// The run of a schedule that it is.
+    /// The scheduled run that started the job, if any.
     pub(crate) scheduled: Option<ScheduledRun>,
     pub(crate) hold: Option<HoldId>,
     pub(crate) state: JobState,
@@ -107,17 +108,18 @@ pub struct Job {
     pub(crate) counters: Counters,
     pub(crate) member_states: Vec<MemberState>,
     pub(crate) tasks: TaskTable,
-    /// Leases that were revoked when the job failed, until their workers have let go: by task index and epoch.
+    /// The leases that were revoked when the job failed and are not yet returned, by task index and
+    /// epoch.
     pub(crate) lingering: BTreeMap<(u32, Epoch), Lease>,
     #[serde(with = "crate::version_1::job_body")]
     pub(crate) body: JobBody,
     pub(crate) notes: Vec<JobNote>,
-    /// Whether there was more to note than is kept.
+    /// Whether notes were dropped because of the limit.
     pub(crate) notes_left_out: bool,
     /// What is missing at its end.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub(crate) problems: Problems,
-    /// For whom it waits.
+    /// Returns the job's current outages.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub(crate) outages: Vec<Outage>,
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
@@ -125,19 +127,19 @@ pub struct Job {
 }
 
 impl Job {
-    /// Its id.
+    /// Returns the job's id.
     #[must_use]
     pub fn id(&self) -> JobId {
         self.id
     }
 
-    /// What it is to do.
+    /// Returns the job's specification.
     #[must_use]
     pub fn spec(&self) -> &Arc<JobSpec> {
         &self.spec
     }
 
-    /// Forgets the key of an encrypted chain: nothing is read or written for the job any more.
+    /// Discards the key of an encrypted chain, once the job reads and writes nothing more.
     pub(crate) fn forget_key(&mut self) {
         if self.spec.encryption().is_some()
             && let Some(key) = Arc::make_mut(&mut self.spec).encryption_mut()
@@ -146,7 +148,7 @@ impl Job {
         }
     }
 
-    /// The kind of job.
+    /// Returns the kind of job.
     #[must_use]
     pub fn kind(&self) -> JobKind {
         self.spec.kind()
@@ -158,43 +160,43 @@ impl Job {
         &self.owner
     }
 
-    /// The client's idempotency key.
+    /// Returns the client's idempotency key.
     #[must_use]
     pub fn request(&self) -> Option<&RequestKey> {
         self.request.as_ref()
     }
 
-    /// The run of a schedule that it is, if it is one.
+    /// Returns the scheduled run that started the job, if any.
     #[must_use]
     pub fn scheduled(&self) -> Option<ScheduledRun> {
         self.scheduled
     }
 
-    /// Its hold, until every member has let go of it.
+    /// Returns the job's hold, until every member has released it.
     #[must_use]
     pub fn hold(&self) -> Option<HoldId> {
         self.hold
     }
 
-    /// Where it stands.
+    /// Returns the job's state.
     #[must_use]
     pub fn state(&self) -> JobState {
         self.state
     }
 
-    /// What it is busy with while it runs, or was when it stopped.
+    /// Returns the current phase, or the phase in which the job stopped.
     #[must_use]
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Why it can no longer succeed, if so.
+    /// Returns why the job can no longer succeed, if it cannot.
     #[must_use]
     pub fn failure_reason(&self) -> Option<&FailureReason> {
         self.failure_reason.as_ref()
     }
 
-    /// The permanent error that it met, if any.
+    /// Returns the permanent error that failed the job, if any.
     #[must_use]
     pub fn fault(&self) -> Option<&Fault> {
         match &self.failure_reason {
@@ -203,73 +205,74 @@ impl Job {
         }
     }
 
-    /// Why it was paused or cancelled.
+    /// Returns the reason given for a pause or cancellation.
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
         self.reason.as_deref()
     }
 
-    /// When it was accepted.
+    /// Returns when the job was accepted.
     #[must_use]
     pub fn created_at(&self) -> Timestamp {
         self.created_at
     }
 
-    /// When the leader first took it up.
+    /// Returns when the leader first started the job.
     #[must_use]
     pub fn started_at(&self) -> Option<Timestamp> {
         self.started_at
     }
 
-    /// When it became terminal.
+    /// Returns when the job became terminal.
     #[must_use]
     pub fn finished_at(&self) -> Option<Timestamp> {
         self.finished_at
     }
 
-    /// Its newest changes of state, oldest first.
+    /// Returns the most recent state changes, oldest first.
     #[must_use]
     pub fn transitions(&self) -> &[Transition] {
         &self.transitions
     }
 
-    /// The newest errors that it met, oldest first.
+    /// Returns the most recent errors, oldest first.
     #[must_use]
     pub fn errors(&self) -> &[JobError] {
         &self.errors
     }
 
-    /// How many errors it met in all.
+    /// Returns the total number of errors.
     #[must_use]
     pub fn errors_total(&self) -> u64 {
         self.errors_total
     }
 
-    /// What did not go as usual, though it went on; the oldest first.
+    /// Returns the notes about unusual but non-fatal events, oldest first.
     #[must_use]
     pub fn notes(&self) -> &[JobNote] {
         &self.notes
     }
 
-    /// Whether there was more to note than is kept.
+    /// Returns whether notes were dropped because of the limit.
     #[must_use]
     pub fn notes_left_out(&self) -> bool {
         self.notes_left_out
     }
 
-    /// What is missing at its end, though it went on.
+    /// Returns the items that the job had to skip.
     #[must_use]
     pub fn problems(&self) -> &Problems {
         &self.problems
     }
 
-    /// What it has done.
+    /// Returns the progress counters.
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.counters
     }
 
-    /// What a member's plan described, in its order; known once every member is planned, dropped when the job is terminal.
+    /// Returns the relations in a member's plan, in plan order. Available from when every member is
+    /// planned until the job is terminal.
     #[must_use]
     pub fn relations(&self, member: u32) -> Arc<Vec<Relation>> {
         self.member_states
@@ -278,8 +281,9 @@ impl Job {
             .unwrap_or_default()
     }
 
-    /// What the layer of a backup holds of a member: what its settling spans found, or, without such, what its plan described. Known
-    /// once all its spans are done, dropped when the job is terminal.
+    /// Returns a member's relations in the backup's layer: those from its settling spans, or from
+    /// its plan if it has none. Available from when all its spans are done until the job is
+    /// terminal.
     #[must_use]
     pub fn held_relations(&self, member: u32) -> Arc<Vec<Relation>> {
         match self.member_states.get(member as usize) {
@@ -291,7 +295,7 @@ impl Job {
         }
     }
 
-    /// Whether a task is a settling span.
+    /// Returns whether a task is a settling span.
     pub(crate) fn settles(&self, index: u32) -> bool {
         let place = self.tasks.locate(index);
         place
@@ -299,7 +303,7 @@ impl Job {
             .is_some_and(|(segment, slot)| segment.settles(slot))
     }
 
-    /// The other relations of the database that a settling span stands for, as planned.
+    /// Returns the other planned relations of a settling span's database.
     #[must_use]
     pub fn planned_with(&self, task: TaskId) -> Vec<Relation> {
         let Some(settling) = self.relation_of_task(task) else {
@@ -313,20 +317,22 @@ impl Job {
         others.cloned().collect()
     }
 
-    /// Where a member ended, if only its settling spans could tell; known once all its spans are done.
+    /// Returns a member's end, if its settling spans determine it. Final once all its spans are
+    /// done.
     #[must_use]
     pub fn settled(&self, member: u32) -> Option<MemberEnd> {
         self.member_states.get(member as usize)?.settled
     }
 
-    /// Up to where, by the clock, the layer has everything of a member that only its settling spans could tell the end of; known once all
-    /// its spans are done.
+    /// Returns the clock time up to which the layer is complete for a member with settling spans.
+    /// Final once all its spans are done.
     #[must_use]
     pub fn complete_until(&self, member: u32) -> Option<Hlc> {
         self.member_states.get(member as usize)?.complete_until
     }
 
-    /// Whether an incremental can follow: every member keeps its history, as far as its settling spans could tell.
+    /// Returns whether an incremental can follow, which requires that no settling span found its
+    /// member without retained history.
     #[must_use]
     pub fn keeps_history(&self) -> bool {
         self.member_states
@@ -334,7 +340,8 @@ impl Job {
             .all(|member_state| !member_state.is_loose)
     }
 
-    /// Where the layer of a backup ends: as asked for, or, of a source that only knows when it is there, where its members ended.
+    /// Returns the end of a backup's layer: the requested end, or where the members ended if
+    /// settling spans determine that.
     #[must_use]
     pub fn end(&self, spec: &BackupSpec) -> Hlc {
         let settled = self
@@ -344,7 +351,7 @@ impl Job {
         settled.map(|settled| settled.at).fold(spec.end, Ord::max)
     }
 
-    /// The members whose plan was ever leased, for that is what places a hold.
+    /// Returns the members whose plan task was ever leased, because planning places the hold.
     pub(crate) fn placed_on(&self) -> BTreeSet<MemberName> {
         let members = self.spec.members();
         let plans = self.tasks.plans.steps.iter();
@@ -355,7 +362,7 @@ impl Job {
             .collect()
     }
 
-    /// Leases that were revoked and not yet given back.
+    /// Returns the leases that were revoked and not yet returned.
     pub fn lingering(&self) -> impl Iterator<Item = (TaskId, Epoch, &Lease)> {
         self.lingering.iter().map(|(&(index, epoch), lease)| {
             let task = TaskId {
@@ -366,22 +373,23 @@ impl Job {
         })
     }
 
-    /// Whether the job can only be undone.
+    /// Returns whether the job can only be reverted.
     pub(crate) fn cannot_succeed(&self) -> bool {
         self.failure_reason.is_some()
     }
 
-    /// Whether nobody may be reading, writing or removing for the job.
+    /// Returns whether nothing can be reading, writing or deleting for the job.
     pub(crate) fn is_quiet(&self) -> bool {
         self.tasks.leased().is_empty() && self.lingering.is_empty() && self.expiring().is_none()
     }
 
-    /// Whether the job may have a pending effect or hold a lease.
+    /// Returns whether the job may have a pending effect or hold a lease.
     pub(crate) fn needs_attention(&self) -> bool {
         !self.state.is_terminal() || self.needs_sweep() || !self.lingering.is_empty()
     }
 
-    /// The indices of the job's members; a single `None` for a verification, nothing for an expiry.
+    /// Returns the indices of the job's members: a single `None` for a verification, and nothing
+    /// for an expiry.
     pub(crate) fn members(&self) -> Vec<Option<u32>> {
         match self.kind() {
             JobKind::Verify => vec![None],
@@ -393,7 +401,7 @@ impl Job {
         }
     }
 
-    /// Remembers an error for show.
+    /// Records an error for display.
     pub(crate) fn note_error(&mut self, error: JobError) {
         if self.errors.len() >= MAX_JOB_ERRORS {
             self.errors.remove(0);
@@ -402,13 +410,13 @@ impl Job {
         self.errors_total += 1;
     }
 
-    /// Remembers something for show, once: a task that is done again says it again.
+    /// Records a note for display. Ignores duplicates, because a retried task repeats its notes.
     pub(crate) fn note(&mut self, member: Option<u32>, text: &str) {
         let (notes, more) = (&mut self.notes, &mut self.notes_left_out);
         remember(notes, more, MAX_JOB_NOTES, JobNote::new(member, text));
     }
 
-    /// Remembers that something is missing at the end, once.
+    /// Records a skipped item, ignoring duplicates.
     pub(crate) fn problem(&mut self, member: Option<u32>, text: &str) {
         let Problems { named, are_more } = &mut self.problems;
         remember(
@@ -419,7 +427,7 @@ impl Job {
         );
     }
 
-    /// Moves to a state, and remembers that. What it waited for is another matter from then on.
+    /// Moves to a state, records the transition and clears the outages.
     pub(crate) fn enter(&mut self, to: JobState, at: Timestamp) {
         if self.transitions.len() >= MAX_TRANSITIONS {
             self.transitions.remove(0);
@@ -430,7 +438,7 @@ impl Job {
         self.outages.clear();
     }
 
-    /// A task in words: `member eu-1, relation bank.accounts`.
+    /// Describes a task: `member eu-1, relation bank.accounts`.
     pub(crate) fn describe_task(&self, index: u32) -> String {
         let members = self.spec.members();
         let member = self

@@ -77,13 +77,13 @@ pub(crate) struct ExpireBody {
 /// The objects and bytes that the sweep after a job's end removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SweepTotals {
-    /// Objects.
+    /// The number of removed objects.
     pub objects: u64,
-    /// Their bytes.
+    /// The size of the removed objects.
     pub bytes: ByteCount,
 }
 
-/// What the finish task of a restored member found.
+/// The result of a restored member's finish task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishResult {
     /// Index of the member in the job's specification.
@@ -94,14 +94,14 @@ pub struct FinishResult {
     pub fingerprint: Option<Digest>,
 }
 
-/// What became of a chain that was to be removed.
+/// The result of removing a chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ExpiredChain {
-    /// Objects that are gone.
+    /// The number of removed objects.
     pub objects: u64,
-    /// Their bytes.
+    /// The size of the removed objects.
     pub bytes: ByteCount,
-    /// Objects that a store did not let go.
+    /// The number of objects that a store refused to delete.
     pub refused: u64,
 }
 

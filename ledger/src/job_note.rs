@@ -1,34 +1,34 @@
-//! What did not go as usual in a job, and what is missing at its end.
+//! A job's notes about unusual events, and its problems: items that it had to skip.
 
 use serde::{Deserialize, Serialize};
 
-/// How many notes a job keeps for show: the oldest.
+/// The maximum number of notes per job. The oldest are kept.
 pub(crate) const MAX_JOB_NOTES: usize = 100;
-/// How many problems a job keeps for show: the oldest.
+/// The maximum number of problems per job. The oldest are kept.
 pub(crate) const MAX_JOB_PROBLEMS: usize = 1000;
-/// How long a note is at most, in bytes: what is longer is cut.
+/// The maximum length of a note, in bytes. Longer notes are truncated.
 pub(crate) const MAX_NOTE: usize = 600;
 
-/// Something that did not go as usual, though the job goes on.
+/// An unusual event that did not stop the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobNote {
-    /// Index of the member that it is about, in the job's specification.
+    /// The index of the affected member in the job's specification.
     pub member: Option<u32>,
-    /// What, for people.
+    /// The text, for display.
     pub text: String,
 }
 
-/// What is missing at the end of a job that went on without it.
+/// The items that a job had to skip.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Problems {
-    /// The oldest of them.
+    /// The oldest problems.
     pub named: Vec<JobNote>,
     /// Whether there are more.
     pub are_more: bool,
 }
 
 impl JobNote {
-    /// One whose text is cut if it is too long.
+    /// Creates a note, truncating its text if necessary.
     pub(crate) fn new(member: Option<u32>, text: &str) -> Self {
         let kept = text.floor_char_boundary(MAX_NOTE.min(text.len()));
         Self {
@@ -38,7 +38,7 @@ impl JobNote {
     }
 }
 
-/// Adds a note that is new, as long as there is room.
+/// Adds a note unless it is a duplicate. Sets `are_more` instead if the list is full.
 pub(crate) fn remember(notes: &mut Vec<JobNote>, are_more: &mut bool, most: usize, note: JobNote) {
     if notes.contains(&note) {
         return;

@@ -1,4 +1,4 @@
-//! How long the chains of schedules are kept.
+//! The retention of schedules' chains.
 
 use holdfast_types::{Fault, JobId, Keep, ScheduleId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -6,37 +6,37 @@ use serde::{Deserialize, Serialize};
 use crate::ledger::Ledger;
 use crate::schedule::ScheduleRecord;
 
-/// How long the chains of a schedule are kept, and what was last done about it. There is one only where something is said.
+/// A schedule's retention and its last expiry. Exists only if a retention is set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeepRecord {
-    /// The schedule of fulls.
+    /// The full schedule.
     pub schedule: ScheduleId,
-    /// How long.
+    /// The retention.
     pub keep: Keep,
-    /// Since when it is due to look for chains that are no longer kept; `None`: it is not.
+    /// When an expiry became due; `None` if none is due.
     pub due: Option<Timestamp>,
-    /// What came of it the last time, and since when that had been due.
+    /// The due time and the result of the last expiry.
     pub last: Option<(Timestamp, LastExpiry)>,
 }
 
-/// What came of looking for chains that are no longer kept.
+/// The result of a check for expired chains.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LastExpiry {
-    /// All were still kept.
+    /// No chain had expired.
     Nothing,
-    /// This job removes them.
+    /// This job removes the expired chains.
     Job(JobId),
-    /// None was removed, for this reason.
+    /// The expiry was refused, and nothing was removed.
     Refused(Fault),
 }
 
 impl Ledger {
-    /// How long the chains of schedules are kept, where something is said.
+    /// Returns the retention records of all schedules that have one.
     pub fn keeps(&self) -> impl Iterator<Item = &KeepRecord> {
         self.keeps.values()
     }
 
-    /// How long the chains of a schedule are kept: of a pair, that of the fulls has it.
+    /// Returns a schedule's retention. In a pair, the full schedule holds it.
     #[must_use]
     pub fn keep(&self, schedule: ScheduleId) -> Option<&KeepRecord> {
         let record = self.schedule(schedule)?;
@@ -44,11 +44,11 @@ impl Ledger {
         self.keeps.get(&schedule).or(partner)
     }
 
-    /// How long the chains of a schedule of fulls are kept if all that take backups of the same in the same place are asked: in a collection
-    /// nothing tells whose a chain is. If one of them keeps them for ever, it is that one.
+    /// Returns the combined retention of all schedules with the same collection, source and target,
+    /// because a collection does not record which schedule wrote a chain.
     ///
     /// # Errors
-    /// The schedule that keeps them for ever.
+    /// The id of a schedule that keeps its chains for ever.
     pub fn common_keep(&self, schedule: &ScheduleRecord) -> Result<Keep, ScheduleId> {
         let is_same = |other: &&ScheduleRecord| {
             let (one, other) = (&schedule.template, &other.template);

@@ -1,4 +1,4 @@
-//! The state itself.
+//! The ledger's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ use crate::snapshot;
 use crate::tasks::Lease;
 use crate::worker::WorkerRecord;
 
-/// The place of an entry in the replicated log.
+/// The position of an entry in the replicated log.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -36,20 +36,20 @@ pub struct LogPosition {
     pub index: u64,
 }
 
-/// The state of a cluster. See the crate's documentation.
+/// The replicated state of a cluster, as a pure state machine.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger {
     pub(crate) applied: LogPosition,
     pub(crate) chain: Digest,
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) settings: Settings,
-    /// Which commands every coordinator reads.
+    /// The command level that every coordinator can read.
     pub(crate) command_level: u32,
     pub(crate) sources: BTreeMap<SourceName, SourceRecord>,
     pub(crate) workers: BTreeMap<WorkerId, WorkerRecord>,
     pub(crate) jobs: BTreeMap<JobId, Job>,
     pub(crate) holds: BTreeMap<HoldId, HoldRecord>,
-    /// Holds that may be on servers which their members have left.
+    /// The holds that may remain on members' former servers.
     pub(crate) former_holds: BTreeMap<FormerHoldKey, FormerHold>,
     pub(crate) catalogue: Catalogue,
     pub(crate) connections: BTreeMap<ConnectionName, ConnectionRecord>,
@@ -58,22 +58,24 @@ pub struct Ledger {
     pub(crate) audit: AuditLog,
     pub(crate) requests: BTreeMap<RequestKey, JobId>,
     pub(crate) schedules: BTreeMap<ScheduleId, ScheduleRecord>,
-    /// How long the chains of schedules are kept, by the schedule of fulls.
+    /// The retention records, keyed by full schedule.
     pub(crate) keeps: BTreeMap<ScheduleId, KeepRecord>,
-    /// Jobs that may have a pending effect or hold a lease: those that are not terminal, and terminal ones with something left to clear
-    /// away. Computed from the rest, so that the thousands of jobs that are kept for show cost nothing.
+    /// The jobs that may have a pending effect or hold a lease: live jobs, and terminal jobs with
+    /// clean-up pending. This derived index keeps the thousands of jobs retained for display from
+    /// costing time.
     pub(crate) attention: BTreeSet<JobId>,
 }
 
 impl Ledger {
-    /// The state before the first command.
+    /// Creates the state before the first command.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Applies the entry at `position`. A refused command changes nothing but the position and the chain digest. The
-    /// effects are what this command made newly pending, in a fixed order, each once.
+    /// Applies the entry at `position`. A refused command changes only the position and the chain
+    /// digest. Returns the outcome and the newly pending effects, in a fixed order and without
+    /// duplicates.
     pub fn apply(&mut self, position: LogPosition, command: &Command) -> (Outcome, Vec<Effect>) {
         let mut step = Apply::new(self, command);
         let outcome = step.perform(&command.action);
@@ -87,42 +89,45 @@ impl Ledger {
         (outcome, effects)
     }
 
-    /// Notes that an entry without a command (a membership change, a leader's blank entry) was applied.
+    /// Records an entry without a command, such as a membership change or a leader's blank entry.
     pub fn advance_to(&mut self, position: LogPosition) {
         self.applied = position;
     }
 
-    /// The last entry that was applied.
+    /// Returns the position of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> LogPosition {
         self.applied
     }
 
-    /// A digest of all commands and outcomes so far: O(1) to read, and equal on two nodes only if they went the same way.
+    /// Returns the running digest of all commands and outcomes, in O(1). Two nodes have the same
+    /// digest only if they have the same history.
     #[must_use]
     pub fn chain_digest(&self) -> Digest {
         self.chain
     }
 
-    /// The digest of the whole state: of the bytes that [`Ledger::write_snapshot`] writes. It costs as much as writing them.
+    /// Returns the digest of the bytes that [`Ledger::write_snapshot`] writes. It costs as much as
+    /// writing a snapshot.
     #[must_use]
     pub fn digest(&self) -> Digest {
         snapshot::digest(self)
     }
 
-    /// The cluster's identity, once it has one.
+    /// Returns the cluster's identity, once it has one.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
-    /// Which commands every coordinator reads, so that they may be proposed: see [`crate::COMMAND_LEVEL`].
+    /// Returns the level of commands that may be proposed, because every coordinator can read them.
+    /// See [`crate::COMMAND_LEVEL`].
     #[must_use]
     pub fn command_level(&self) -> u32 {
         self.command_level
     }
 
-    /// Gives a lease: the one place where the task, its job and the worker learn of it.
+    /// Grants a lease. Only this function records it in the task, the job and the worker.
     pub(crate) fn bind_lease(&mut self, task: TaskId, lease: Lease, at: Timestamp) {
         if let Some(worker) = self.workers.get_mut(&lease.worker) {
             worker.leases.insert(task);
@@ -132,7 +137,8 @@ impl Ledger {
         }
     }
 
-    /// Ends a lease: the one place where the task, its job and the worker learn of it. The task is ready again.
+    /// Ends a lease and makes the task ready again. It updates the task, the job and the worker
+    /// together.
     pub(crate) fn unbind_lease(&mut self, task: TaskId) -> Option<Lease> {
         let lease = self.jobs.get_mut(&task.job)?.tasks.release(task.index)?;
         if let Some(worker) = self.workers.get_mut(&lease.worker) {
@@ -141,7 +147,7 @@ impl Ledger {
         Some(lease)
     }
 
-    /// Recomputes what is not stored: after a snapshot was read.
+    /// Recomputes the derived state after reading a snapshot.
     pub(crate) fn rebuild(&mut self) {
         self.attention = self
             .jobs

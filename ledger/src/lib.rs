@@ -1,20 +1,22 @@
 //! The replicated state of a Holdfast cluster as a pure state machine.
 //!
 //! # Purpose
-//! `apply(position, command) -> (outcome, effects)`: synchronous, no I/O, no clock, no randomness. Every node applies the same
-//! commands in the same order; only the leader performs the effects.
+//! `apply(position, command) -> (outcome, effects)` is synchronous, and uses no I/O, clock or
+//! randomness. Every node applies the same commands in the same order. Only the leader performs the
+//! effects.
 //!
 //! # Invariants
-//! The same commands in the same order give the same state, the same outcomes and the same [`Ledger::digest`] on every node.
-//! What else always holds has an id in [`InvariantId`] and one definition in [`invariants`].
+//! The same commands in the same order give the same state, outcomes and [`Ledger::digest`] on
+//! every node. Each other invariant has an id in [`InvariantId`] and one definition in
+//! [`invariants`].
 //!
 //! # Concurrency
-//! None inside. A clone is cheap, however large the jobs are (their task lists are shared until changed), so a snapshot is
-//! written from a clone while commands go on being applied.
+//! The crate has none. A clone is cheap even with large jobs, because task lists are copied on
+//! write. A snapshot can therefore be written from a clone while commands are applied.
 //!
 //! # Crash consistency
-//! The state is a function of the log. Effects may be lost at any time: those still pending are computed again by
-//! [`Ledger::pending_effects`], and performing one twice changes nothing.
+//! The state is a function of the log. Effects may be lost at any time: [`Ledger::pending_effects`]
+//! recomputes the pending ones, and all are idempotent.
 
 #![warn(missing_debug_implementations)]
 

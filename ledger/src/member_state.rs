@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdfast_types::{Hlc, MemberEnd, Relation, RelationId};
 use serde::{Deserialize, Serialize};
 
-/// One member's part of a job (of a verification there is one, of no member).
+/// One member's part of a job. A verification has a single one, which belongs to no member.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct MemberState {
     pub(crate) relations: Arc<Vec<Relation>>,
@@ -13,18 +13,18 @@ pub(crate) struct MemberState {
     pub(crate) weight_done: u64,
     pub(crate) spans_total: u32,
     pub(crate) spans_done: u32,
-    /// Where the member ended, as its settling spans found.
+    /// The member's end, as reported by its settling spans.
     pub(crate) settled: Option<MemberEnd>,
-    /// By the clock, where the first of its settling spans ended.
+    /// The clock time of the earliest end among its settling spans.
     pub(crate) complete_until: Option<Hlc>,
-    /// Whether one of its settling spans found that no history is kept from its end on.
+    /// Whether a settling span reported that no history is retained after its end.
     pub(crate) is_loose: bool,
-    /// What the layer holds of the member, as its settling spans found; in the order in which they were done.
+    /// The member's relations in the layer, in the order in which its settling spans reported them.
     pub(crate) settled_relations: Arc<Vec<Relation>>,
 }
 
 impl MemberState {
-    /// A relation that the plan describes. Most plans do that in the order of the ids, though none needs to.
+    /// Looks up a planned relation. Plans are usually sorted by id, but need not be.
     pub(crate) fn relation(&self, id: RelationId) -> Option<&Relation> {
         let place = self.relations.partition_point(|relation| relation.id < id);
         let likely = self.relations.get(place);

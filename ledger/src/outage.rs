@@ -1,4 +1,4 @@
-//! For whom a job waits: parties that are away, slow or full.
+//! Outages: the unreachable, slow or full parties that a job waits for.
 
 use holdfast_types::{Fault, JobState, Millis, Party, Timestamp, WorkerId};
 use serde::{Deserialize, Serialize};
@@ -7,32 +7,35 @@ use crate::job::Job;
 use crate::ledger::Ledger;
 use crate::settings::Setting;
 
-/// How much of the time between two failures counts as waiting at most. A failed party is asked again within minutes; what is longer is an
-/// absence of the coordinators or a leap of their clocks, and no party is given up for that.
+/// The maximum time between two failures that counts as waiting. A failed party is retried within
+/// minutes, so a longer gap means that the coordinators were down or their clocks jumped. That must
+/// not count against the party.
 const LONGEST_PAUSE: Millis = Millis(15 * 60_000);
 
-/// A party that is away, slow or full, so that a part of a job waits. The outage ends when that part goes on.
+/// An unreachable, slow or full party that blocks a part of a job. The outage ends when that part
+/// makes progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
-    /// Whose part of the job waits, as an index into its members; `None`: a part that is of no member.
+    /// The index of the member whose part waits; `None` for a part that belongs to no member.
     pub member: Option<u32>,
-    /// Who is to blame.
+    /// The responsible party.
     pub party: Party,
-    /// The worker whose task failed last; `None`: there is none, or it was no task.
+    /// The worker whose task failed last; `None` if there is no worker, or the failure was not in a
+    /// task.
     pub worker: Option<WorkerId>,
-    /// When it failed first.
+    /// The time of the first failure.
     pub since: Timestamp,
-    /// When it failed last.
+    /// The time of the last failure.
     pub failed_at: Timestamp,
-    /// For how long it was waited for until then.
+    /// The waiting time counted up to the last failure.
     pub waited: Millis,
-    /// What failed last.
+    /// The last error.
     pub fault: Fault,
 }
 
 impl Outage {
-    /// The kind of party that is waited for, and its name: that of the member, the address of the store, or the worker. Without a name it is
-    /// any worker.
+    /// Returns the party's kind and name: the member's name, the store's address or the worker's
+    /// id. An empty name means any worker.
     #[must_use]
     pub fn who(&self, job: &Job) -> (&'static str, String) {
         let spec = job.spec();
@@ -57,12 +60,13 @@ impl Outage {
         }
     }
 
-    /// Whether it is the outage that another failure belongs to.
+    /// Returns whether another failure belongs to the same outage.
     pub(crate) fn is_of(&self, other: &Self) -> bool {
         (self.member, self.party) == (other.member, other.party)
     }
 
-    /// Who is waited for, since when, and for how long at most: `member west since 2026-12-22T04:48:54Z, given up after 1d`.
+    /// Describes the party, the start and the limit: `member west since 2026-12-22T04:48:54Z, given
+    /// up after 1d`.
     #[must_use]
     pub fn in_words(&self, job: &Job, limit: Millis) -> String {
         let who = match self.who(job) {
@@ -73,7 +77,7 @@ impl Outage {
         format!("{who} since {}, given up after {limit}", self.since)
     }
 
-    /// The error of a job that waits no longer.
+    /// Builds the error for a job that stops waiting.
     pub(crate) fn given_up(&self, job: &Job, limit: Millis) -> Fault {
         let waited = self.in_words(job, limit);
         Fault {
@@ -84,13 +88,13 @@ impl Outage {
 }
 
 impl Job {
-    /// For whom it waits.
+    /// Returns the job's current outages.
     #[must_use]
     pub fn outages(&self) -> &[Outage] {
         &self.outages
     }
 
-    /// The outage that a failure of a party belongs to, if it is known.
+    /// Returns the existing outage for a party, if any.
     #[must_use]
     pub fn outage(&self, member: Option<u32>, party: Party) -> Option<&Outage> {
         let party = self.to_blame(member, Some(party));
@@ -98,13 +102,15 @@ impl Job {
         outages.find(|known| (known.member, known.party) == (member, party))
     }
 
-    /// Whether it waits for parties that are away. Any other job rests, or is about to rest or to be undone, or is over.
+    /// Returns whether the job's state lets it wait for a party. Other jobs are paused, about to
+    /// pause or revert, or terminal.
     #[must_use]
     pub fn may_wait(&self) -> bool {
         self.state == JobState::Pending || self.state.may_dispatch() || self.expiring().is_some()
     }
 
-    /// Who is to blame for a failure in a part of the job. Without a better knowledge it is the member, or the store if there is none.
+    /// Returns the party responsible for a failure. The default is the member, or the store if
+    /// there is no member.
     pub(crate) fn to_blame(&self, member: Option<u32>, party: Option<Party>) -> Party {
         let stores = self.spec.access().localities.len();
         match (party, member) {
@@ -117,12 +123,13 @@ impl Job {
         }
     }
 
-    /// Notes that a party has failed, for the first time or again. Returns the whole outage.
+    /// Records a party's first or repeated failure. Returns the updated outage.
     pub(crate) fn wait_for(&mut self, failed: Outage) -> Outage {
         let at = failed.failed_at;
         let known = (self.outages.iter()).position(|known| known.is_of(&failed));
         let known = known.map(|place| self.outages.remove(place));
-        // Whoever has not failed for so long, while another party of the same part did, is back.
+        // A party that has not failed for this long, while another party of the same part has, has
+        // recovered.
         self.outages.retain(|other| {
             other.member != failed.member || at.since(other.failed_at) <= LONGEST_PAUSE
         });
@@ -142,12 +149,12 @@ impl Job {
         outage
     }
 
-    /// A part of the job goes on: whoever it waited for is back.
+    /// Ends the outages of a part of the job that has made progress.
     pub(crate) fn goes_on(&mut self, member: Option<u32>) {
         self.outages.retain(|outage| outage.member != member);
     }
 
-    /// There is a worker again for a part of the job that had none.
+    /// Ends the outage of a part of the job that had no worker.
     pub(crate) fn has_worker(&mut self, member: Option<u32>) {
         let is_lack = |outage: &Outage| outage.party == Party::Worker && outage.worker.is_none();
         (self.outages).retain(|outage| outage.member != member || !is_lack(outage));
@@ -155,7 +162,7 @@ impl Job {
 }
 
 impl Ledger {
-    /// For how long a job waits for a party that is away, slow or full, before it fails.
+    /// Returns how long a job waits for an unreachable, slow or full party before it fails.
     #[must_use]
     pub fn outage_limit(&self, job: &Job) -> Millis {
         let own = (job.spec.job_options()).and_then(|options| options.give_up_after);

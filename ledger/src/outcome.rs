@@ -1,32 +1,32 @@
-//! What became of a command.
+//! The results of commands.
 
 use holdfast_types::{Epoch, Fault, JobId, JobState};
 use serde::{Deserialize, Serialize};
 
-/// What became of a command. A refusal changes nothing.
+/// The result of a command. A refusal changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// Done.
     Done,
-    /// The command asked for what already is.
+    /// The requested state already held.
     NoOp,
     /// Refused.
     ///
     /// At command level 0 the text enters the chain digest. A reworded message needs a row in
     /// `version_1::DIGEST_TEXTS`.
     Refused(Fault),
-    /// The job that the submission made, or, with the same request key, had made before.
+    /// The submitted job, or the existing job with the same request key.
     Job {
         /// The job.
         job: JobId,
-        /// Whether it was there before.
+        /// Whether the job already existed.
         existed: bool,
     },
     /// The job's state after a control request.
     State(JobState),
     /// For each grant, the lease's epoch.
     Leases(Vec<Result<Epoch, Fault>>),
-    /// For each report, whether it counts.
+    /// The outcome of each report.
     Reports(Vec<ReportOutcome>),
     /// The outcome of each part of a batch.
     Batch(Vec<Outcome>),
@@ -60,13 +60,13 @@ impl Outcome {
     }
 }
 
-/// What became of a worker's report.
+/// The result of a worker's report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReportOutcome {
-    /// It counts; also the answer to a report that is repeated after a lost answer.
+    /// The report was accepted. A retry after a lost response gets this too.
     Accepted,
-    /// It does not, and the worker must drop the task: the lease is not current.
+    /// The lease is not current, so the worker must drop the task.
     Stale,
-    /// It does not: it contradicts what is known.
+    /// The report contradicts the ledger's state.
     Refused(Fault),
 }

@@ -8,8 +8,8 @@ use crate::ledger::Ledger;
 use crate::tasks::Lease;
 
 impl Ledger {
-    /// Everything that the leader still has to make happen, in a fixed order. A new leader starts from this. Cheap: what it
-    /// looks at are the jobs that are not over, their leases, and the holds that are being released.
+    /// Returns all pending effects, in a fixed order. A new leader starts from these. Cheap: it
+    /// visits only live jobs, their leases, and the holds being released.
     #[must_use]
     pub fn pending_effects(&self) -> Vec<Effect> {
         let mut effects = Vec::new();
@@ -23,7 +23,8 @@ impl Ledger {
         effects
     }
 
-    /// The release of holds on servers that members have left, once no job uses them: one that runs may be placing them at the new address.
+    /// Adds the releases of holds on former servers. Waits until no job uses a hold, because a
+    /// running job may be placing it at the new address.
     pub(crate) fn pending_for_former_holds(&self, effects: &mut Vec<Effect>) {
         for former in self.former_holds.values() {
             let job = self.holds.get(&former.hold);
@@ -40,7 +41,8 @@ impl Ledger {
         }
     }
 
-    /// A hold's pending effect: its release on the members that may have placed it, once no worker can place it any more.
+    /// Adds a hold's pending advances, and its releases on the members that may have it. Waits
+    /// until no worker can still place it.
     pub(crate) fn pending_for_hold(&self, id: HoldId, effects: &mut Vec<Effect>) {
         let Some(hold) = self.holds.get(&id) else {
             return;
@@ -72,7 +74,7 @@ impl Ledger {
         }
     }
 
-    /// Jobs that have tasks to lease.
+    /// Returns the jobs that have tasks to lease.
     pub(crate) fn dispatchable(&self) -> impl Iterator<Item = JobId> + '_ {
         self.attention
             .iter()
@@ -82,7 +84,7 @@ impl Ledger {
     }
 }
 
-/// A job's pending effects.
+/// Adds a job's pending effects.
 pub(crate) fn pending_for_job(job: &Job, effects: &mut Vec<Effect>) {
     let id = job.id;
     for (task, epoch, lease) in job.lingering() {
@@ -112,7 +114,7 @@ pub(crate) fn pending_for_job(job: &Job, effects: &mut Vec<Effect>) {
                     effects.push(stop(TaskId { job: id, index }, work.epoch, lease));
                 }
             }
-            // A chain that is half gone is of no use to anybody.
+            // Finish the current chain, because a half-removed chain is useless.
             effects.extend(job.expiring().map(|chain| expire(id, chain)));
         }
         JobState::Reverting => {
@@ -147,7 +149,7 @@ fn stop(task: TaskId, epoch: holdfast_types::Epoch, lease: &Lease) -> Effect {
     }
 }
 
-/// Which tasks of a job may be leased at present.
+/// The kind of task that a job can currently lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeasableTasks {
     /// None.
@@ -163,7 +165,7 @@ pub(crate) enum LeasableTasks {
 }
 
 impl Job {
-    /// Which tasks may be leased at present.
+    /// Returns the kind of task that can currently be leased.
     pub(crate) fn stage(&self) -> LeasableTasks {
         match (self.state, self.phase) {
             (JobState::Reverting, _) if self.lingering.is_empty() => LeasableTasks::Reverts,
@@ -176,7 +178,7 @@ impl Job {
         }
     }
 
-    /// Whether a task waits for a worker.
+    /// Returns whether any task is waiting for a worker.
     pub(crate) fn has_ready(&self) -> bool {
         match self.stage() {
             LeasableTasks::Idle => false,

@@ -1,4 +1,5 @@
-//! How far a job is, and what it waits for. The state has no clock: rates, ETAs and "stuck" are the reader's arithmetic.
+//! A job's progress and what it is waiting for. The ledger has no clock, so callers compute rates
+//! and ETAs and detect stuck jobs.
 
 use holdfast_types::{
     JobId, JobSpec, JobState, Locality, MemberName, Phase, TaskId, Timestamp, WorkerId,
@@ -8,60 +9,62 @@ use crate::job::Job;
 use crate::ledger::Ledger;
 use crate::queries::segment_of;
 
-/// How far a job is.
+/// The progress of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobProgress {
     /// Its state.
     pub state: JobState,
-    /// What it is busy with.
+    /// Its phase.
     pub phase: Phase,
-    /// Its progress in millionths. It never goes back, and is a million when the job has succeeded and only then.
+    /// Its progress in millionths. It never decreases, and reaches a million exactly when the job
+    /// succeeds.
     pub fraction_millionths: u32,
     /// Estimated bytes of all spans.
     pub weight_total: u64,
-    /// The part of it that is done.
+    /// The completed part of `weight_total`.
     pub weight_done: u64,
-    /// Each member's part (of a verification one, of no member).
+    /// The progress per member. A verification has one entry, without a member.
     pub members: Vec<MemberProgress>,
 }
 
 impl JobProgress {
-    /// Progress from 0 to 1.
+    /// Returns the progress from 0 to 1.
     #[must_use]
     pub fn fraction(&self) -> f64 {
         f64::from(self.fraction_millionths) / 1e6
     }
 }
 
-/// How far a job is on one member.
+/// The progress of a job on one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberProgress {
     /// The member; `None` in a verification.
     pub member: Option<MemberName>,
     /// Estimated bytes of its spans.
     pub weight_total: u64,
-    /// The part of it that is done.
+    /// The completed part of `weight_total`.
     pub weight_done: u64,
-    /// Its spans.
+    /// The number of its spans.
     pub spans_total: u32,
-    /// Those that are finished.
+    /// The number of finished spans.
     pub spans_done: u32,
-    /// Tasks of it that wait for a worker.
+    /// The number of its tasks that are waiting for a worker.
     pub ready: u32,
-    /// Tasks of it under a lease.
+    /// Its leased tasks.
     pub running: Vec<RunningTask>,
 }
 
 /// A task under a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningTask {
-    /// Which.
+    /// The task's id.
     pub task: TaskId,
-    /// What it is about, in words: `member eu-1, relation bank.accounts`.
+    /// A description: `member eu-1, relation bank.accounts`.
     pub name: String,
-    /// Who holds it.
+    /// The worker that holds it.
     pub worker: WorkerId,
-    /// When it last made progress; before that, when it was first leased: a stuck task is stuck since then.
+    /// The time of its last progress, or else of its first lease. A stuck task has been stuck since
+    /// then.
     pub moved_at: Timestamp,
     /// Failures since then.
     pub attempts: u32,
@@ -74,16 +77,17 @@ pub struct StarvedMember {
     pub index: Option<u32>,
     /// The member; `None` in a verification.
     pub member: Option<MemberName>,
-    /// Where a worker would have to be: in both.
+    /// The two localities that a worker must both be in.
     pub needs: (Locality, Locality),
 }
 
-/// The part of the whole that transferring is; the rest is finishing.
+/// The share of the progress for transferring. The rest is for finishing.
 const TRANSFER_MILLIONTHS: u64 = 990_000;
 const WHOLE_MILLIONTHS: u64 = 1_000_000;
 
 impl Ledger {
-    /// How far a job is. Costs as much as the job has members and leases, however many tasks it has.
+    /// Returns a job's progress. The cost depends on its members and leases, not on its number of
+    /// tasks.
     #[must_use]
     pub fn progress(&self, id: JobId) -> Option<JobProgress> {
         let job = self.jobs.get(&id)?;
@@ -127,8 +131,8 @@ impl Ledger {
         })
     }
 
-    /// Members of a job that have tasks waiting while no registered worker is where they need one. The job waits for such a
-    /// worker, and goes on when one comes.
+    /// Returns the members that have ready tasks but no registered worker in the required locality.
+    /// The job waits until such a worker joins.
     #[must_use]
     pub fn starved_members(&self, id: JobId) -> Vec<StarvedMember> {
         let Some(job) = self.jobs.get(&id) else {
@@ -156,13 +160,14 @@ impl Ledger {
     }
 }
 
-/// A job's progress. Monotone: in planning it is 0, and every count that it is made of only grows afterwards.
+/// Returns a job's progress in millionths. It is monotonic: it is 0 during planning, and then
+/// depends only on counts that grow.
 pub(crate) fn fraction_millionths(job: &Job) -> u32 {
     let counters = &job.counters;
     let millionths = if job.state == JobState::Succeeded {
         WHOLE_MILLIONTHS
     } else if let JobSpec::Expire(spec) = job.spec.as_ref() {
-        // One more than there are chains, so that the whole is reached by success alone.
+        // Add one, so that only success reaches 100%.
         let total = spec.chains.len() as u64 + 1;
         share(WHOLE_MILLIONTHS, job.expired().len() as u64, total)
     } else {
@@ -174,7 +179,7 @@ pub(crate) fn fraction_millionths(job: &Job) -> u32 {
                 counters.weight_total,
             ),
             Phase::Finishing => {
-                // One more than there are finishes, so that the whole is reached by success alone.
+                // Add one, so that only success reaches 100%.
                 let total = u64::from(counters.finishes_total) + 1;
                 TRANSFER_MILLIONTHS
                     + share(
@@ -193,7 +198,7 @@ fn share(of: u64, done: u64, total: u64) -> u64 {
     u64::try_from(share).unwrap_or(of)
 }
 
-/// The spans of a member, for the invariants.
+/// Returns a member's total and finished spans, for the invariant checks.
 pub(crate) fn member_spans(job: &Job, member: Option<u32>) -> Option<(u32, u32)> {
     segment_of(&job.tasks.segments, member).map(|segment| (segment.len(), segment.done()))
 }

@@ -1,4 +1,4 @@
-//! What the coordinator asks of the state.
+//! Read-only queries for the coordinator.
 
 use holdfast_types::{
     ConnectionName, ConnectionRecord, HoldId, JobId, JobSpec, Locality, RelationId, RequestKey,
@@ -17,90 +17,90 @@ use crate::tasks::{LeaseState, ReadyTask, Segment, SlotRef, StepRun, TaskIndex, 
 use crate::worker::WorkerRecord;
 
 impl Ledger {
-    /// The settings.
+    /// Returns the settings.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// All registered sources, by name.
+    /// Returns all registered sources, sorted by name.
     pub fn sources(&self) -> impl Iterator<Item = &SourceRecord> {
         self.sources.values()
     }
 
-    /// A registered source.
+    /// Looks up a registered source.
     #[must_use]
     pub fn source(&self, name: &SourceName) -> Option<&SourceRecord> {
         self.sources.get(name)
     }
 
-    /// All external connections, by name.
+    /// Returns all external connections, sorted by name.
     pub fn connections(&self) -> impl Iterator<Item = &ConnectionRecord> {
         self.connections.values()
     }
 
-    /// An external connection.
+    /// Looks up an external connection.
     #[must_use]
     pub fn connection(&self, name: &ConnectionName) -> Option<&ConnectionRecord> {
         self.connections.get(name)
     }
 
-    /// All users of the SQL port, by name.
+    /// Returns all users of the SQL port, sorted by name.
     pub fn users(&self) -> impl Iterator<Item = &UserRecord> {
         self.users.values()
     }
 
-    /// A user of the SQL port.
+    /// Looks up a user of the SQL port.
     #[must_use]
     pub fn user(&self, name: &UserName) -> Option<&UserRecord> {
         self.users.get(name)
     }
 
-    /// All registered workers, by id.
+    /// Returns all registered workers, sorted by id.
     pub fn workers(&self) -> impl Iterator<Item = &WorkerRecord> {
         self.workers.values()
     }
 
-    /// A registered worker.
+    /// Looks up a registered worker.
     #[must_use]
     pub fn worker(&self, id: &WorkerId) -> Option<&WorkerRecord> {
         self.workers.get(id)
     }
 
-    /// All jobs, by id: the oldest first.
+    /// Returns all jobs, sorted by id (oldest first).
     pub fn jobs(&self) -> impl DoubleEndedIterator<Item = &Job> {
         self.jobs.values()
     }
 
-    /// The jobs that are not terminal, and those terminal ones after which something is still to be cleared away.
+    /// Returns the live jobs, and the terminal jobs with clean-up pending.
     pub fn unsettled_jobs(&self) -> impl Iterator<Item = &Job> {
         self.attention.iter().filter_map(|id| self.jobs.get(id))
     }
 
-    /// A job.
+    /// Looks up a job.
     #[must_use]
     pub fn job(&self, id: JobId) -> Option<&Job> {
         self.jobs.get(&id)
     }
 
-    /// The job that a request key made.
+    /// Returns the job that a request key created.
     #[must_use]
     pub fn job_of_request(&self, key: &RequestKey) -> Option<JobId> {
         self.requests.get(key).copied()
     }
 
-    /// All schedules, by id: the oldest first.
+    /// Returns all schedules, sorted by id (oldest first).
     pub fn schedules(&self) -> impl Iterator<Item = &ScheduleRecord> {
         self.schedules.values()
     }
 
-    /// A schedule.
+    /// Looks up a schedule.
     #[must_use]
     pub fn schedule(&self, id: ScheduleId) -> Option<&ScheduleRecord> {
         self.schedules.get(&id)
     }
 
-    /// The runs of a schedule that are under way, the oldest first.
+    /// Returns a schedule's unfinished runs, oldest first.
     pub fn runs_under_way(&self, id: ScheduleId) -> impl Iterator<Item = &Job> {
         self.unsettled_jobs().filter(move |job| {
             let is_of = job.scheduled().is_some_and(|run| run.schedule == id);
@@ -108,29 +108,29 @@ impl Ledger {
         })
     }
 
-    /// All holds, by id.
+    /// Returns all holds, sorted by id.
     pub fn holds(&self) -> impl Iterator<Item = &HoldRecord> {
         self.holds.values()
     }
 
-    /// Holds that may be on servers which their members have left.
+    /// Returns the holds that may remain on members' former servers.
     pub fn former_holds(&self) -> impl Iterator<Item = &FormerHold> {
         self.former_holds.values()
     }
 
-    /// A hold.
+    /// Looks up a hold.
     #[must_use]
     pub fn hold(&self, id: HoldId) -> Option<&HoldRecord> {
         self.holds.get(&id)
     }
 
-    /// The layers that this cluster has written.
+    /// Returns the layers that this cluster has written.
     #[must_use]
     pub fn catalogue(&self) -> &Catalogue {
         &self.catalogue
     }
 
-    /// The tasks that a worker holds, each with all that is needed to do it.
+    /// Returns the tasks that a worker holds, with the details needed to run them.
     pub fn leases_of(&self, worker: &WorkerId) -> impl Iterator<Item = TaskView> + '_ {
         self.workers
             .get(worker)
@@ -139,14 +139,14 @@ impl Ledger {
             .filter_map(|task| self.task(task))
     }
 
-    /// An unfinished task with all that is needed to do it: O(log n).
+    /// Returns an unfinished task with the details needed to run it, in O(log n).
     #[must_use]
     pub fn task(&self, id: TaskId) -> Option<TaskView> {
         self.jobs.get(&id.job)?.tasks.view(id.job, id.index)
     }
 
-    /// Tasks of a job that wait for a worker, member by member, in order. Lazy: take as many as there are free slots. None
-    /// unless the job's state allows dispatch.
+    /// Returns a job's ready tasks, in order by member. The iterator is lazy, so take only as many
+    /// as there are free slots. It is empty unless the job's state allows dispatch.
     pub fn ready_tasks(&self, job: JobId) -> Box<dyn Iterator<Item = ReadyTask> + '_> {
         let Some(job) = self.jobs.get(&job) else {
             return Box::new(std::iter::empty());
@@ -159,7 +159,7 @@ impl Ledger {
         )
     }
 
-    /// Tasks of one member of a job that wait for a worker, in order; `None` for those of a verification.
+    /// Returns the ready tasks of one member of a job, in order. Pass `None` for a verification.
     pub fn ready_tasks_of(
         &self,
         job: JobId,
@@ -171,7 +171,7 @@ impl Ledger {
         }
     }
 
-    /// The relations of a member that workers have spans of, and how many of each.
+    /// Returns the number of leased spans for each of a member's relations.
     #[must_use]
     pub fn leased_relations(&self, job: JobId, member: Option<u32>) -> BTreeMap<RelationId, usize> {
         let mut relations = BTreeMap::new();
@@ -252,7 +252,7 @@ impl Ledger {
         }
     }
 
-    /// How many tasks of a member wait for a worker.
+    /// Returns the number of a member's ready tasks.
     pub(crate) fn ready_count(&self, job: &Job, member: Option<u32>) -> u32 {
         if job.stage() == LeasableTasks::Spans {
             return segment_of(&job.tasks.segments, member).map_or(0, Segment::ready_count);
@@ -268,8 +268,8 @@ impl Segment {
 }
 
 impl Job {
-    /// Where workers must be to work on a member (`None`: on a verification): those whose locality contains both the member's and
-    /// the job's execution locality.
+    /// Returns the member's locality and the job's execution locality. A worker's locality must
+    /// contain both. Pass `None` for a verification.
     #[must_use]
     pub fn needed_localities(&self, member: Option<u32>) -> (Locality, Locality) {
         let own = member
@@ -283,7 +283,7 @@ impl Job {
         (own, self.spec.execution_locality().clone())
     }
 
-    /// Whether a worker in `locality` may work on a member (`None`: on a verification).
+    /// Returns whether a worker in `locality` may work on a member. Pass `None` for a verification.
     #[must_use]
     pub fn admits(&self, locality: &Locality, member: Option<u32>) -> bool {
         let member_locality = match (member, self.spec.as_ref()) {
@@ -303,7 +303,7 @@ impl Job {
             && member_locality.is_none_or(|needed| locality.contains(needed))
     }
 
-    /// The tasks under a lease, each with all that is needed to do it.
+    /// Returns the leased tasks, with the details needed to run them.
     pub fn leased_tasks(&self) -> impl Iterator<Item = TaskView> + '_ {
         self.tasks
             .leased()
@@ -311,13 +311,13 @@ impl Job {
             .filter_map(|&index| self.tasks.view(self.id, index))
     }
 
-    /// What a task is about, in words: `member eu-1, relation bank.accounts`.
+    /// Describes a task: `member eu-1, relation bank.accounts`.
     #[must_use]
     pub fn task_name(&self, task: TaskId) -> String {
         self.describe_task(task.index)
     }
 
-    /// The relation that a span task is about, as its member's plan described it.
+    /// Returns a span task's relation, as described by its member's plan.
     #[must_use]
     pub fn relation_of_task(&self, task: TaskId) -> Option<&holdfast_types::Relation> {
         let place: TaskIndex = self.tasks.locate(task.index)?;
@@ -330,7 +330,7 @@ impl Job {
     }
 }
 
-/// The segment of a member: there is one for each, in their order.
+/// Returns a member's segment. There is one per member, in member order.
 pub(crate) fn segment_of(segments: &[Segment], member: Option<u32>) -> Option<&Segment> {
     segments
         .get(member.unwrap_or_default() as usize)

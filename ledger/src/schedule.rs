@@ -1,4 +1,4 @@
-//! Schedules, as the ledger keeps them.
+//! The ledger's records of schedules.
 
 use std::sync::Arc;
 
@@ -10,41 +10,43 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Principal;
 
-/// How soon a run that failed is tried again where that is requested; doubled with each further failure.
+/// The first backoff of a failed run, if retries are enabled. It doubles with each further failure.
 const FIRST_RETRY: Millis = Millis(60_000);
-/// The longest that is waited for another try.
+/// The maximum backoff of a failed run.
 const LAST_RETRY: Millis = Millis(3_600_000);
-/// Keys from before that incrementals keep at most.
+/// The maximum number of former keys that an incremental schedule keeps.
 pub(crate) const MAX_FORMER_KEYS: usize = 8;
-/// A run that is later than this is as of the present, not as of when it was due: its source may have forgotten that.
+/// A run that is later than this backs up as of now, because the source may no longer have the
+/// history of its due time.
 const STALE: Millis = Millis(60_000);
-/// Failures in a row after which the wait grows no more.
+/// The number of doublings after which the backoff stops growing.
 const MAX_DOUBLINGS: u32 = 6;
 
-/// A schedule: of fulls, or of the incrementals on them.
+/// A schedule of fulls, or of their incrementals.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleRecord {
     /// Its id.
     pub id: ScheduleId,
-    /// What people call it.
+    /// Its user-visible name.
     pub label: String,
-    /// What it backs up.
+    /// The template for its backups.
     pub template: Arc<BackupTemplate>,
-    /// As which layers.
+    /// Whether it takes fulls or incrementals.
     pub layer: ScheduledLayer,
-    /// When: five-field cron, in UTC.
+    /// Its cadence: five-field cron, in UTC.
     pub cron: String,
-    /// The other half of a pair.
+    /// The other schedule of a pair.
     pub partner: Option<ScheduleId>,
-    /// What becomes of a failure.
+    /// The policy for a failed run.
     pub on_failure: OnFailure,
-    /// What becomes of a run that is due while the one before is under way.
+    /// The policy for a run that is due while the previous one is still running.
     pub on_previous: OnPrevious,
-    /// Whether an operator, or a failure, has stopped it.
+    /// Whether an operator or a failure has paused it.
     pub paused: bool,
-    /// Of incrementals: whether there is no full yet where they go.
+    /// For incrementals, whether the collection has no full yet.
     pub waits_for_full: bool,
-    /// When it runs next. `None` while it does not run, and until the leader has found the next regular time.
+    /// The time of the next run. `None` while the schedule is inactive, and until the leader has
+    /// computed the next regular time.
     pub next_run: Option<Timestamp>,
     /// When the last run was due.
     pub last_due: Option<Timestamp>,
@@ -52,11 +54,12 @@ pub struct ScheduleRecord {
     pub last: Option<LastRun>,
     /// Failures since the last success.
     pub failures_in_a_row: u32,
-    /// When it was made.
+    /// When it was created.
     pub created_at: Timestamp,
-    /// How often the keys of its chains were changed.
+    /// The number of times that its keys were changed.
     pub keys_version: u32,
-    /// Of incrementals: the keys from before, the newest first, as long as the newest chain may be one that was begun with them.
+    /// For incrementals, the former keys, newest first. They are kept while the newest chain may
+    /// use them.
     pub former_keys: Vec<FormerKeys>,
     /// Who created it. Its runs have the same owner.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
@@ -68,29 +71,29 @@ pub struct ScheduleRecord {
 pub struct LastRun {
     /// The job, if one was submitted.
     pub job: Option<JobId>,
-    /// How it ended, if it did.
+    /// The result, once the run has ended.
     pub result: Option<Result<(), Fault>>,
 }
 
 /// Whether a due run starts, waits or is skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RunDecision {
-    /// It is submitted.
+    /// The run is submitted.
     Runs,
-    /// It is due still, until the one before has ended.
+    /// The run stays due until the previous one has ended.
     Waits,
-    /// It is left out.
+    /// The run is skipped.
     IsSkipped,
 }
 
 impl ScheduleRecord {
-    /// When the run was due that is to be made now, if there is one.
+    /// Returns the due time of the next run, if it has been reached.
     #[must_use]
     pub fn due(&self, now: Timestamp) -> Option<Timestamp> {
         self.next_run.filter(|next| *next <= now)
     }
 
-    /// What becomes of a run that is due.
+    /// Decides how to handle a due run.
     #[must_use]
     pub fn turn(&self, is_running: bool) -> RunDecision {
         match (is_running, self.on_previous) {
@@ -100,25 +103,25 @@ impl ScheduleRecord {
         }
     }
 
-    /// As of when a run is that was due then; `None`: as of the present.
+    /// Returns the AS OF time for a run that was due at `due`; `None` means now.
     #[must_use]
     pub fn as_of(&self, due: Timestamp, now: Timestamp) -> Option<Timestamp> {
         (now.since(due) <= STALE).then_some(due)
     }
 
-    /// Whether it runs, or would if the leader had found its next time.
+    /// Returns whether the schedule runs, or will once the leader has computed its next time.
     #[must_use]
     pub fn is_active(&self) -> bool {
         !self.paused && !self.waits_for_full
     }
 
-    /// Whether its next regular time is still to be found.
+    /// Returns whether its next regular time has yet to be computed.
     #[must_use]
     pub fn needs_next(&self) -> bool {
         self.is_active() && self.next_run.is_none()
     }
 
-    /// Makes it run at a time, though never twice for one.
+    /// Sets the next run, always later than the last due time.
     pub(crate) fn run_at(&mut self, time: Timestamp) {
         let after_last = self.last_due.map(|due| due.plus(Millis(1)));
         self.next_run = Some(after_last.map_or(time, |floor| floor.max(time)));
@@ -134,7 +137,7 @@ impl ScheduleRecord {
                 let doublings = self.failures_in_a_row.saturating_sub(1).min(MAX_DOUBLINGS);
                 let rest = Millis((FIRST_RETRY.0 << doublings).min(LAST_RETRY.0));
                 let soon = at.plus(rest);
-                // A regular time that is sooner stays.
+                // Keep the regular time if it is sooner.
                 if self.next_run.is_none_or(|next| soon < next) {
                     self.run_at(soon);
                 }
@@ -143,13 +146,14 @@ impl ScheduleRecord {
         }
     }
 
-    /// Stops it.
+    /// Pauses the schedule.
     pub(crate) fn pause(&mut self) {
         self.paused = true;
         self.next_run = None;
     }
 
-    /// Takes other keys for the chains to come. Incrementals keep those of the chain that they go on with.
+    /// Changes the keys for future chains. An incremental schedule also keeps those of its current
+    /// chain.
     pub(crate) fn change_keys(&mut self, keys: &ScheduleKeys) {
         let mut template = self.template.as_ref().clone();
         let before = template.keys.replace(keys.clone());
@@ -164,12 +168,12 @@ impl ScheduleRecord {
         }
     }
 
-    /// Forgets the keys from before those that opened the newest chain.
+    /// Discards the keys that are older than those that opened the newest chain.
     pub(crate) fn forget_keys_before(&mut self, version: u32) {
         self.former_keys.retain(|former| former.version >= version);
     }
 
-    /// Makes it wait for a full.
+    /// Makes the schedule wait for a full.
     pub(crate) fn wait_for_full(&mut self) {
         self.waits_for_full = true;
         self.next_run = None;

@@ -12,24 +12,27 @@ use serde::{Deserialize, Serialize};
 pub enum Setting {
     /// How long a worker may be silent before its leases end.
     LeaseTtl,
-    /// How often a task may fail without having made progress before its job fails, while a coordinator of an older release leads: from this one on,
-    /// [`Self::OutageLimit`] is what counts.
+    /// How often a task may fail without progress before its job fails. Applies only while a
+    /// coordinator of an older release leads; this release uses [`Self::OutageLimit`].
     MaxTaskAttempts,
-    /// How long a failed task backs off before it is leased again; doubled with each failure in a row.
+    /// How long a failed task backs off before it is leased again; doubled with each failure in a
+    /// row.
     TaskBackoff,
     /// Logical bytes after which a worker closes a part and checkpoints it.
     PartSize,
-    /// Logical bytes that a planner aims at for one span.
+    /// The target size of a span, in logical bytes.
     SpanSize,
-    /// Objects of finished tasks after which they are moved from the ledger to a part of the file list.
+    /// The number of objects from finished tasks at which they move from the ledger to a part of
+    /// the file list.
     PartListThreshold,
     /// How long terminal jobs are kept.
     JobRetention,
-    /// How many jobs may be under way at once.
+    /// The maximum number of concurrent jobs.
     MaxJobs,
-    /// Incrementals of a size in a schedule's chain after which they are merged into one layer; 0: never.
+    /// The number of similarly sized incrementals at which a schedule's chain is compacted; 0 means
+    /// never.
     CompactAfter,
-    /// How long a job waits for a party that is away, slow or full before it fails.
+    /// How long a job waits for an unreachable, slow or full party before it fails.
     OutageLimit,
     /// Whether callers without credentials are refused: 0 or 1.
     RequireAuthentication,
@@ -56,7 +59,7 @@ impl Setting {
         Self::RequireAuthentication,
     ];
 
-    /// Its name, ending in its unit.
+    /// Returns its name, which ends in its unit.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -74,7 +77,7 @@ impl Setting {
         }
     }
 
-    /// Its value until somebody changes it.
+    /// Returns its default value.
     #[must_use]
     pub fn default_value(self) -> u64 {
         match self {
@@ -91,7 +94,7 @@ impl Setting {
         }
     }
 
-    /// The values it takes.
+    /// Returns its valid range.
     #[must_use]
     pub fn range(self) -> RangeInclusive<u64> {
         match self {
@@ -109,10 +112,10 @@ impl Setting {
         }
     }
 
-    /// The setting of this name.
+    /// Looks up a setting by name.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`], listing the names that there are.
+    /// [`ErrorCode::NotFound`], listing the valid names.
     pub fn from_name(name: &str) -> Result<Self, Fault> {
         Self::ALL
             .into_iter()
@@ -141,7 +144,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The value of a setting, in the unit that its name ends in.
+    /// Returns the value of a setting, in the unit that its name ends in.
     #[must_use]
     pub fn get(&self, setting: Setting) -> u64 {
         self.changed
@@ -150,20 +153,21 @@ impl Settings {
             .unwrap_or_else(|| setting.default_value())
     }
 
-    /// Every setting with its value.
+    /// Iterates over all settings and their values.
     pub fn iter(&self) -> impl Iterator<Item = (Setting, u64)> + '_ {
         Setting::ALL
             .into_iter()
             .map(|setting| (setting, self.get(setting)))
     }
 
-    /// How long a worker may be silent before its leases end.
+    /// Returns how long a worker may be silent before its leases end.
     #[must_use]
     pub fn lease_ttl(&self) -> Millis {
         Millis(self.get(Setting::LeaseTtl))
     }
 
-    /// How long a task backs off after `attempts` failures in a row: doubled with each, up to [`MAX_BACKOFF`].
+    /// Returns a task's backoff after `attempts` consecutive failures. It doubles with each, up to
+    /// [`MAX_BACKOFF`].
     #[must_use]
     pub fn backoff(&self, attempts: u32) -> Millis {
         let Some(doublings) = attempts.checked_sub(1) else {
@@ -178,7 +182,7 @@ impl Settings {
         )
     }
 
-    /// Changes a setting; whether that made a difference.
+    /// Sets a value, and returns whether it changed.
     pub(crate) fn set(&mut self, name: &str, value: u64) -> Result<bool, Fault> {
         let setting = Setting::from_name(name)?;
         let range = setting.range();
@@ -204,7 +208,8 @@ impl Settings {
     }
 }
 
-/// The longest backoff of a failed task: long enough to spare a source that is down, short enough to notice its return.
+/// The longest backoff of a failed task: long enough to spare a source that is down, short enough
+/// to notice its return.
 pub const MAX_BACKOFF: Millis = Millis(60_000);
 
 const MAX_DOUBLINGS: u32 = 16;

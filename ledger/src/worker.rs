@@ -1,49 +1,51 @@
 //! Registered workers.
 //!
-//! A worker whose process has ended stays registered, with [`Incarnation::NONE`], until it comes back or somebody removes it: an operator sees what is
-//! missing, whoever leads. It has no leases, and no task is given to it.
+//! A worker whose process has ended stays registered, with [`Incarnation::NONE`], until it returns
+//! or is removed. An operator can thus see missing workers under any leader. A missing worker has
+//! no leases and gets no tasks.
 
 use std::collections::BTreeSet;
 
 use holdfast_types::{Incarnation, Locality, TaskId, Timestamp, WorkerId};
 use serde::{Deserialize, Serialize};
 
-/// A worker that has announced itself.
+/// A registered worker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerRecord {
     /// Its id.
     pub id: WorkerId,
-    /// Which life of it; [`Incarnation::NONE`]: it is missing.
+    /// The incarnation of its process; [`Incarnation::NONE`] if it is missing.
     pub incarnation: Incarnation,
-    /// Where it is.
+    /// Its locality.
     pub locality: Locality,
-    /// How many tasks it takes at once.
+    /// Its maximum number of concurrent tasks.
     pub slots: u32,
-    /// Its version, for people.
+    /// Its version, for display.
     pub version: String,
-    /// When it announced itself, or was found to be missing.
+    /// When it registered, or was marked as missing.
     pub registered_at: Timestamp,
-    /// The tasks that it holds. Computed.
+    /// The tasks that it holds. Derived.
     #[serde(skip)]
     pub(crate) leases: BTreeSet<TaskId>,
-    /// Revoked leases that it has not yet given back. Computed.
+    /// The number of revoked leases that it has not yet returned. Derived.
     #[serde(skip)]
     pub(crate) lingering: u32,
 }
 
 impl WorkerRecord {
-    /// Since when it is missing, if it is.
+    /// Returns when the worker went missing, if it is missing.
     #[must_use]
     pub fn missing_since(&self) -> Option<Timestamp> {
         (self.incarnation == Incarnation::NONE).then_some(self.registered_at)
     }
 
-    /// The tasks that it holds, in order.
+    /// Returns the tasks that it holds, in order.
     pub fn leases(&self) -> impl Iterator<Item = TaskId> + '_ {
         self.leases.iter().copied()
     }
 
-    /// How many more tasks it takes. A revoked lease occupies its slot until it was given back.
+    /// Returns how many more tasks it can take. A revoked lease occupies its slot until it is
+    /// returned.
     #[must_use]
     pub fn free_slots(&self) -> u32 {
         let held = u32::try_from(self.leases.len()).unwrap_or(u32::MAX);

@@ -1,4 +1,5 @@
-//! The alert rules of `packaging/prometheus/`, tried on pages of metrics: each fires where something is wrong, and none does where all is well.
+//! Tests the alert rules of `packaging/prometheus/` against pages of metrics. Each fires for an
+//! unhealthy cluster, and none for a healthy one.
 
 use holdfast_client::{Health, v1};
 use holdfast_types::Timestamp;
@@ -45,8 +46,9 @@ fn series<'a>(page: &'a str, metric: &str) -> Vec<Series<'a>> {
     lines.collect()
 }
 
-/// Whether a rule fires. It knows the forms that the rules are written in: `max [by (label, …) ](metric[{label="value"}]) > number`, the same of
-/// `time() - max …` and of `time() - (max … > 0)`, and `absent(metric)`.
+/// Returns whether a rule fires. Supports only the forms that the rules use: `max [by (label, …)
+/// ](metric[{label="value"}]) > number`, the same with `time() - max …` or `time() - (max … > 0)`,
+/// and `absent(metric)`.
 fn fires(expression: &str, page: &str) -> bool {
     if let Some(metric) = expression.strip_prefix("absent(") {
         return series(page, metric.trim_end_matches(')')).is_empty();
@@ -110,7 +112,7 @@ fn fires(expression: &str, page: &str) -> bool {
     })
 }
 
-/// The page of a cluster in which something is wrong for every rule, or nothing for any.
+/// Returns the page of a healthy cluster, or of one that triggers every rule.
 fn page(is_well: bool) -> String {
     let unless_well = |text: &str| match is_well {
         true => String::new(),

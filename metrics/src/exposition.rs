@@ -1,4 +1,4 @@
-//! The figures, as text.
+//! Renders the metrics as text.
 
 use holdfast_client::{Health, Level, protected_until, v1};
 use holdfast_types::{JobKind, JobState, Timestamp};
@@ -12,14 +12,14 @@ use std::sync::atomic::AtomicU64;
 
 type Labels = Vec<(&'static str, String)>;
 
-/// Everything that a scrape asks for.
+/// The data for one scrape.
 #[derive(Debug, Default)]
 pub(crate) struct ScrapeData {
     pub(crate) health: Health,
     pub(crate) now: Timestamp,
 }
 
-/// Collects figures under their names.
+/// Collects metrics by name.
 #[derive(Default)]
 struct Page(Registry);
 
@@ -42,7 +42,7 @@ fn flag(value: bool) -> f64 {
 }
 
 impl ScrapeData {
-    /// The figures in OpenMetrics text.
+    /// Renders the metrics as OpenMetrics text.
     pub(crate) fn text(&self) -> Result<String, fmt::Error> {
         let mut page = Page::default();
         self.cluster(&mut page);
@@ -236,12 +236,13 @@ impl ScrapeData {
     }
 }
 
-/// Seconds since 1970; 0 for none.
+/// Returns the seconds since 1970, or 0 for `None`.
 fn seconds(time: Option<Timestamp>) -> f64 {
     time.map_or(0.0, |time| time.as_micros() as f64 / 1e6)
 }
 
-/// Every kind and state has its series from the start: an increase from nothing to 1 is none.
+/// Exports the job counts. Every kind and state has a series from the start, because a series that
+/// first appears at 1 shows no increase.
 fn count_jobs(jobs: &[v1::Job], page: &mut Page) {
     let kinds = JobKind::ALL.map(|kind| kind.to_string());
     let states = JobState::ALL.map(JobState::as_str);

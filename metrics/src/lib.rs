@@ -1,6 +1,8 @@
-//! How a cluster is, for Prometheus: figures of jobs, schedules, workers and holds in OpenMetrics text, at `/metrics`.
+//! Serves metrics of jobs, schedules, workers and holds to Prometheus, as OpenMetrics text at
+//! `/metrics`.
 //!
-//! Nothing is counted here: every scrape asks the coordinator anew, so that what is shown is what the cluster agreed on, and survives whoever is scraped.
+//! This crate counts nothing itself. Every scrape queries the coordinator, so the metrics show the
+//! cluster's replicated state and survive the loss of the scraped node.
 
 #[cfg(test)]
 mod alerts;

@@ -1,4 +1,4 @@
-//! The server: one page over HTTP.
+//! The HTTP server for the metrics page.
 
 use bytes::Bytes;
 use holdfast_client::{ControlApi, Health, Interface, Logins, Origin, Proof, TOKEN_PREFIX, v1};
@@ -19,20 +19,20 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::exposition::ScrapeData;
 
-/// Scrapers that are served at once; others are turned away.
+/// The maximum number of concurrent connections. Further ones are closed.
 const MOST_CONNECTIONS: usize = 16;
-/// For how long a client may take to ask, and a connection may stay without a question.
+/// The timeout for reading a request, and for an idle connection.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// For how long the coordinator may take: scrapers give up after ten seconds.
+/// The timeout for querying the coordinator. Scrapers give up after ten seconds.
 const SCRAPE: Duration = Duration::from_secs(8);
-/// Between two attempts to accept when the system has no more file descriptors.
+/// The backoff between attempts to accept when the system is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Jobs that are counted.
+/// The maximum number of jobs that are counted.
 const MOST_JOBS: u32 = 10_000;
-/// What the text is.
+/// The content type of the page.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// A running server. Dropping it ends it.
+/// A running server. It stops when dropped.
 #[derive(Debug)]
 pub struct MetricsServer {
     address: String,
@@ -40,10 +40,10 @@ pub struct MetricsServer {
 }
 
 impl MetricsServer {
-    /// Starts to listen on `host:port`; port 0 takes a free one.
+    /// Starts listening on `host:port`; port 0 picks a free one.
     ///
     /// # Errors
-    /// The address cannot be listened on.
+    /// If the address cannot be bound.
     pub async fn start(listen: &str, env: Env, logins: Arc<dyn Logins>) -> Result<Self, Fault> {
         let listener = env.net.listen(listen).await.map_err(|error| {
             Fault::new(
@@ -62,7 +62,7 @@ impl MetricsServer {
         })
     }
 
-    /// The address that is listened on, with its real port.
+    /// Returns the bound address, with the actual port.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
@@ -71,7 +71,7 @@ impl MetricsServer {
 
 async fn accept(mut listener: Box<dyn Listener>, env: Env, logins: Arc<dyn Logins>) {
     let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
-    // They end with this.
+    // Dropping the set aborts the connections.
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}

@@ -1,8 +1,10 @@
-//! The key that every process of a cluster reads from its own key file, and that seals what raft may carry but not show.
+//! The key that every process of a cluster reads from its own key file, and that seals what raft
+//! may carry but not show.
 //!
-//! Sealing is deterministic (AES-256-GCM-SIV, RFC 8452, with a fixed nonce): the ledger compares span bounds for equality, and the
-//! one thing a deterministic seal gives away, that two bounds are equal, is what it needs to know. The purpose is bound
-//! as associated data, so that a sealed bound is never accepted as a credential.
+//! Sealing is deterministic (AES-256-GCM-SIV, RFC 8452, with a fixed nonce): the ledger compares
+//! span bounds for equality, and the one thing a deterministic seal gives away, that two bounds are
+//! equal, is what it needs to know. The purpose is bound as associated data, so that a sealed bound
+//! is never accepted as a credential.
 //!
 //! While the key is being changed, the file holds several. The current one seals, and all open.
 
@@ -61,7 +63,7 @@ impl ClusterKey {
         }
     }
 
-    /// Takes 32 bytes as a key.
+    /// Creates a key from 32 bytes.
     #[must_use]
     pub fn from_bytes(bytes: &[u8; KEY_LENGTH]) -> Self {
         Self::new(KeyFile::of_first(Key::new(bytes)), "")
@@ -75,7 +77,7 @@ impl ClusterKey {
         Ok(Self::new(KeyFile::read(disk, path)?, path))
     }
 
-    /// Reads a key file, making it with a random key if it does not exist.
+    /// Reads a key file, creating it with a random key if it does not exist.
     ///
     /// # Errors
     /// The file cannot be written, or is not a key file.
@@ -121,7 +123,7 @@ impl ClusterKey {
         self.keys.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The path of the file that it was read from, for messages; empty if it was not read from one.
+    /// Returns the path of the key file, for messages; empty if the key did not come from a file.
     #[must_use]
     pub fn origin(&self) -> &str {
         &self.origin
@@ -276,8 +278,8 @@ impl ClusterKey {
         Ok(self.open(&SealPurpose::Bound, sealed)?.to_vec())
     }
 
-    /// Seals a credential for the server at `address`. It opens for no other address, so that whoever may change a member's address cannot
-    /// have its password sent there.
+    /// Seals a credential for the server at `address`. It opens for no other address, so changing a
+    /// member's address cannot redirect its password.
     #[must_use]
     pub fn seal_secret(&self, address: &str, secret: &str) -> SealedBytes {
         let purpose = SealPurpose::Credential(address.to_owned());
@@ -299,7 +301,8 @@ impl ClusterKey {
         ))
     }
 
-    /// Seals the data key of an encrypted chain, so that the ledger can hold it for as long as a job needs it.
+    /// Seals the data key of an encrypted chain, so that the ledger can store it while a job needs
+    /// it.
     #[must_use]
     pub fn seal_data_key(&self, id: KeyId, key: &[u8; KEY_LENGTH]) -> SealedBytes {
         self.seal(&SealPurpose::DataKey(id), key)
@@ -317,7 +320,8 @@ impl ClusterKey {
         self.open(&SealPurpose::DataKey(id), sealed)
     }
 
-    /// Seals what a user gave to encrypt a schedule's backups with, so that the ledger can hold it for as long as there is the schedule.
+    /// Seals the user's keys for a schedule's backups, so that the ledger can store them while the
+    /// schedule exists.
     #[must_use]
     pub fn seal_schedule_keys(&self, keys: &[u8]) -> SealedBytes {
         self.seal(&SealPurpose::ScheduleKeys, keys)
@@ -331,7 +335,7 @@ impl ClusterKey {
         self.open(&SealPurpose::ScheduleKeys, sealed)
     }
 
-    /// Seals what a user's password is checked against. It opens for no other user.
+    /// Seals a user's password verifier. It opens for no other user.
     #[must_use]
     pub fn seal_verifier(&self, user: &UserName, verifier: &ScramVerifier) -> SealedBytes {
         let text = Zeroizing::new(verifier.to_string());
@@ -351,7 +355,8 @@ impl ClusterKey {
         String::from_utf8_lossy(&opened).parse()
     }
 
-    /// What a client is told of a user who is not there: the same on every coordinator for as long as the key lasts, so that it cannot be told from the verifier of one who is.
+    /// What a client is told of a user who is not there: the same on every coordinator for as long
+    /// as the key lasts, so that it cannot be told from the verifier of one who is.
     #[must_use]
     pub fn verifier_of_nobody(&self, user: &str) -> ScramVerifier {
         let purpose = [NOBODY_PURPOSE, user.as_bytes()].concat();

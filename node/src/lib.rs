@@ -1,4 +1,5 @@
-//! What every process of Holdfast needs around its roles: the cluster key, supervised actors, logging, and orderly shutdown.
+//! Infrastructure for every Holdfast process: the cluster key, supervised actors, logging, and
+//! orderly shutdown.
 
 mod cluster_key;
 mod key_file;

@@ -1,22 +1,22 @@
-//! Logs: to stderr, as lines for people or as JSON for machines. `HOLDFAST_LOG` takes a filter (`info`, `holdfast_raft=debug`), and so
-//! does `RUST_LOG` where `HOLDFAST_LOG` is not set.
+//! Logging to stderr, as text or JSON. `HOLDFAST_LOG` sets the filter (`info`,
+//! `holdfast_raft=debug`), with `RUST_LOG` as the fallback.
 //!
-//! Two libraries report what is ordinary, again and again: openraft every vote that is refused and every peer that does not answer, object_store every
-//! request that is sent again. What that means, Holdfast says itself, once. So they are quiet unless the filter names them:
-//! `HOLDFAST_LOG=info,object_store=info` brings their lines back.
+//! Two libraries log routine events repeatedly: openraft every refused vote and unresponsive peer,
+//! and object_store every retry. Holdfast logs the consequences itself, once, so both are silenced
+//! unless the filter names them. `HOLDFAST_LOG=info,object_store=info` restores their output.
 
 use tracing_subscriber::EnvFilter;
 
-/// Libraries that are heard from these levels on only, unless the filter names them.
+/// The log levels of noisy libraries, unless the filter names them.
 const QUIET: [(&str, &str); 2] = [("openraft", "off"), ("object_store", "warn")];
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -27,24 +27,26 @@ pub fn init_logging(format: LogFormat, default_filter: &str) {
         .find_map(|name| std::env::var(name).ok().filter(|text| !text.is_empty()));
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter(asked.as_deref(), default_filter))
-        // It would tell of a line that cannot be written by another line, and panic: whoever reads the log may end before this process.
+        // Otherwise a failed write is reported with another write, which panics. The log's reader
+        // may exit before this process.
         .log_internal_errors(false)
         .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
         .with_writer(std::io::stderr);
-    // An error means that logging was started before, by a test or an embedding program: theirs stays.
+    // An error means that a test or an embedding program has already set up logging. Keep its
+    // setup.
     let _ = match format {
         LogFormat::Text => builder.with_target(false).try_init(),
         LogFormat::Json => builder.json().try_init(),
     };
 }
 
-/// The filter that was asked for, or the default if there is none or it cannot be read.
+/// Returns the requested filter, or the default if it is absent or invalid.
 fn filter(asked: Option<&str>, default_filter: &str) -> EnvFilter {
     let asked = asked.and_then(|text| EnvFilter::try_new(quieted(text)).ok());
     asked.unwrap_or_else(|| EnvFilter::new(quieted(default_filter)))
 }
 
-/// The filter, with those libraries quiet that it does not name.
+/// Extends a filter to silence the noisy libraries that it does not name.
 fn quieted(filter: &str) -> String {
     let unnamed = QUIET.iter().filter(|(name, _)| !filter.contains(name));
     unnamed.fold(filter.to_owned(), |filter, (name, level)| {
@@ -70,7 +72,7 @@ mod tests {
         }
     }
 
-    /// What is logged under a filter by an election, by a store that is away and by a node of ours.
+    /// Returns what a filter logs for an election, an unreachable store and a Holdfast node.
     fn logged(asked: Option<&str>) -> String {
         let lines = Lines::default();
         let to = lines.clone();

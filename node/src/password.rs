@@ -1,4 +1,4 @@
-//! From a password to what a server keeps of it.
+//! Derives SCRAM verifiers from passwords.
 
 use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
 use holdfast_env::Entropy;
@@ -7,14 +7,15 @@ use std::borrow::Cow;
 use std::num::NonZeroU32;
 use zeroize::Zeroizing;
 
-/// Bytes of a salt, as in PostgreSQL.
+/// The length of a salt in bytes, as in PostgreSQL.
 pub(crate) const SALT_BYTES: usize = 16;
-/// The longest password, in bytes.
+/// The maximum length of a password, in bytes.
 const MAX_PASSWORD: usize = 1024;
-/// How often a password is hashed, as in PostgreSQL: it is the client that does it at each login.
+/// The number of hash iterations, as in PostgreSQL. The client performs them at each login.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(ScramVerifier::MIN_ITERATIONS - 1);
 
-/// What is kept of a password, with a fresh salt. What a client has made of one already, as `\password` of psql does, is taken as it is.
+/// Returns the verifier of a password, with a fresh salt. Accepts a verifier that a client has
+/// already computed, as psql's `\password` does.
 ///
 /// # Errors
 /// The password is empty, too long, or the hash of an older mechanism.
@@ -55,19 +56,19 @@ pub fn password_matches(password: &str, verifier: &ScramVerifier) -> bool {
     }
 }
 
-/// Whether a text is what PostgreSQL takes for a hash made with md5.
+/// Returns whether PostgreSQL would treat the text as an MD5 hash.
 fn is_md5(text: &str) -> bool {
     let digits = text.strip_prefix("md5").unwrap_or_default();
     digits.len() == 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// The verifier of a password with this salt (RFC 5802, section 3).
+/// Computes the verifier of a password with this salt (RFC 5802, section 3).
 fn hashed(password: &str, salt: &[u8]) -> ScramVerifier {
     hashed_with(password, salt, ITERATIONS)
 }
 
 fn hashed_with(password: &str, salt: &[u8], iterations: NonZeroU32) -> ScramVerifier {
-    // As clients do: what SASLprep forbids is hashed as it is.
+    // Like clients, hash a password unchanged if SASLprep rejects it.
     let prepared = stringprep::saslprep(password).unwrap_or(Cow::Borrowed(password));
     let prepared = Zeroizing::new(prepared.into_owned());
     let mut salted = Zeroizing::new([0; 32]);
@@ -88,7 +89,7 @@ fn hashed_with(password: &str, salt: &[u8], iterations: NonZeroU32) -> ScramVeri
     }
 }
 
-/// A digest of SHA-256, which has so many bytes.
+/// Converts a SHA-256 digest to an array.
 fn bytes(digest: &[u8]) -> [u8; 32] {
     let mut bytes = [0; 32];
     bytes.copy_from_slice(digest);
@@ -102,7 +103,7 @@ mod tests {
 
     #[test]
     fn passwords_are_hashed_as_postgresql_does() {
-        // Of the tests of postgres-protocol.
+        // From the tests of postgres-protocol.
         let salt: Vec<u8> = (1..=16).collect();
         assert_eq!(
             hashed("secret", &salt).to_string(),
@@ -110,7 +111,7 @@ mod tests {
         );
         let normalised = hashed("I\u{ad}X", b"salt of sixteen!");
         assert_eq!(normalised, hashed("IX", b"salt of sixteen!"));
-        // A control character is forbidden by SASLprep, and hashed all the same.
+        // SASLprep forbids a control character, but it is still hashed.
         assert_ne!(hashed("a\u{7}", b"s"), hashed("a", b"s"));
     }
 

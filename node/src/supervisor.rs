@@ -1,8 +1,9 @@
 //! Supervision that survives a panic.
 //!
-//! `actix::Supervisor` polls the actor inside its own task, so a panic takes the supervisor along. Here the supervisor is a separate
-//! task that sees the actor's mailbox close and builds a new actor from a factory. Volatile state starts afresh, which is sound
-//! because whatever matters is in the ledger or in the collection.
+//! `actix::Supervisor` polls the actor inside its own task, so a panic kills the supervisor too.
+//! Here the supervisor is a separate task that sees the actor's mailbox close and builds a new
+//! actor from a factory. Volatile state is lost, which is safe because all important state is in
+//! the ledger or the collection.
 
 use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Context, Handler, Message};
@@ -11,12 +12,12 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How long to wait before an actor is started again.
+/// The wait before an actor is restarted.
 #[derive(Debug, Clone, Copy)]
 pub struct Backoff {
-    /// After the first stop; doubled with every further one.
+    /// The wait after the first stop. It doubles with every further one.
     pub first: Duration,
-    /// At the most.
+    /// The maximum wait.
     pub most: Duration,
 }
 
@@ -29,11 +30,11 @@ impl Default for Backoff {
     }
 }
 
-/// How often a supervisor looks whether its actor is alive.
+/// How often a supervisor checks whether its actor is alive.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An actor that is started again whenever it stops. Clones share it, and with it the one mailbox bound, and may go to other
-/// threads; the actor itself stays on the thread where it was started.
+/// An actor that is restarted whenever it stops. Clones share the actor and its bounded mailbox,
+/// and may move to other threads. The actor stays on the thread where it was started.
 pub struct Supervised<A: Actor>(Arc<RwLock<Addr<A>>>);
 
 impl<A: Actor> Clone for Supervised<A> {
@@ -50,16 +51,16 @@ impl<A: Actor> fmt::Debug for Supervised<A> {
     }
 }
 
-/// A message was not taken: the actor's mailbox is full, or the actor is being started again.
+/// A message was not accepted, because the mailbox is full or the actor is restarting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the actor does not take messages at present")]
 pub struct Busy;
 
 impl<A: Actor<Context = Context<A>>> Supervised<A> {
-    /// Hands a message over without waiting for its handling.
+    /// Sends a message without waiting for it to be handled.
     ///
     /// # Errors
-    /// [`Busy`], and the message is dropped: the mailbox bound is real.
+    /// [`Busy`], and the message is dropped. The mailbox bound is enforced.
     pub fn try_send<M>(&self, message: M) -> Result<(), Busy>
     where
         A: Handler<M>,
@@ -74,10 +75,10 @@ impl<A: Actor<Context = Context<A>>> Supervised<A> {
             .map_err(|_| Busy)
     }
 
-    /// Hands a message over and waits for the answer.
+    /// Sends a message and waits for the response.
     ///
     /// # Errors
-    /// [`Busy`] if the actor stopped before it answered.
+    /// [`Busy`] if the actor stopped before it responded.
     #[cfg(test)]
     async fn send<M>(&self, message: M) -> Result<M::Result, Busy>
     where
@@ -101,9 +102,9 @@ fn connected<A: Actor>(slot: &RwLock<Addr<A>>) -> bool {
         .connected()
 }
 
-/// Starts an actor from a factory, and again whenever it stops or panics, for as long as the returned value or a clone of it lives, and
-/// until `over` is cancelled: an actor that stops after that has come to its end.
-/// `name` is for the log. Must be called inside a tokio `LocalSet`, as every actix actor.
+/// Starts an actor from a factory, and restarts it whenever it stops or panics. Restarts end when
+/// the returned value and all its clones are dropped, or when `over` is cancelled. `name` is for
+/// the log. As with any actix actor, call this inside a tokio `LocalSet`.
 pub fn supervise<A, F>(
     name: &'static str,
     backoff: Backoff,

@@ -1,6 +1,6 @@
-//! The worker protocol as types: what a coordinator and a worker say to each other, checked once at the border.
+//! Typed messages of the worker protocol, validated once at the boundary.
 //!
-//! Whatever comes from the wire is untrusted: every conversion from it gives a [`Fault`] that names the field.
+//! Wire data is untrusted. Every failed conversion returns a [`Fault`] that names the field.
 
 mod check;
 mod grant;
@@ -75,19 +75,19 @@ impl From<&v1::PlannedSpan> for PlannedSpan {
     }
 }
 
-/// Sealed bytes as a field.
+/// Converts sealed bytes to a wire field.
 #[must_use]
 pub fn sealed_to_wire(sealed: &SealedBytes) -> Bytes {
     Bytes::copy_from_slice(sealed.as_bytes())
 }
 
-/// A field as sealed bytes; they are not opened, so nothing can be wrong with them here.
+/// Converts a wire field to sealed bytes. This cannot fail, because they are not opened.
 #[must_use]
 pub fn wire_to_sealed(wire: &[u8]) -> SealedBytes {
     SealedBytes::from_sealed(wire)
 }
 
-/// A cluster id; `None` if the field is empty.
+/// Parses a cluster id. Returns `None` if the field is empty.
 ///
 /// # Errors
 /// The field is neither empty nor 16 bytes.
@@ -100,7 +100,7 @@ pub fn cluster_from_wire(wire: &[u8]) -> Result<Option<ClusterId>, Fault> {
         .map_err(|_| malformed("cluster_id", "is not 16 bytes"))
 }
 
-/// A digest.
+/// Parses a digest.
 ///
 /// # Errors
 /// The field is not 32 bytes; `field` names it.
@@ -110,7 +110,7 @@ pub fn digest_from_wire(wire: &[u8], field: &str) -> Result<Digest, Fault> {
         .map_err(|_| malformed(field, "is not 32 bytes"))
 }
 
-/// A value as JSON.
+/// Encodes a value as JSON.
 #[must_use]
 pub fn to_json<T: Serialize>(value: &T) -> Bytes {
     serde_json::to_vec(value)
@@ -118,10 +118,11 @@ pub fn to_json<T: Serialize>(value: &T) -> Bytes {
         .into()
 }
 
-/// Reads a value from JSON.
+/// Decodes a value from JSON.
 ///
 /// # Errors
-/// The field does not hold such a value; `field` names it. The content is not repeated: it may hold names and credentials.
+/// The field is invalid; `field` names it. The error omits the content, which may hold names and
+/// credentials.
 pub fn from_json<T: DeserializeOwned>(bytes: &[u8], field: &str) -> Result<T, Fault> {
     serde_json::from_slice(bytes).map_err(|error| {
         malformed(

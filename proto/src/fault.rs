@@ -1,5 +1,6 @@
-//! How a [`Fault`] crosses the wire: the status message is its text, and the status details are an encoded
-//! [`v1::Fault`], so that code and hint arrive unchanged. A status without such details comes from the transport.
+//! Converts a [`Fault`] to and from a gRPC status. The status message is its text, and the details
+//! are an encoded [`v1::Fault`], which preserves the code and hint. A status without such details
+//! comes from the transport.
 
 use holdfast_types::{ErrorCode, Fault};
 use prost::Message;
@@ -7,23 +8,24 @@ use tonic::{Code, Status};
 
 use crate::v1;
 
-/// The longest message or hint that is sent, in bytes. Statuses travel in HTTP/2 headers, which peers bound at 16 KiB: message and hint in the details, where
-/// base64 makes four bytes of three, and the message once more by itself ([`MAX_STATUS_LENGTH`]).
+/// The maximum length of a message or hint, in bytes. A status travels in HTTP/2 headers, which
+/// peers limit to 16 KiB. That must fit the message and hint in the details (a third longer in
+/// base64), and the status message ([`MAX_STATUS_LENGTH`]).
 const MAX_TEXT_LENGTH: usize = 3 * 1024;
-/// The longest message of a status by itself, in bytes of its header, which has three for each byte outside ASCII. Only foreign clients read it: ours read the
-/// details.
+/// The maximum length of a status message in its header, where each non-ASCII byte takes three.
+/// Only third-party clients read it; ours read the details.
 const MAX_STATUS_LENGTH: usize = 4 * 1024;
 
-/// Whether a call changes something, which decides what a lost answer means.
+/// Whether a call is idempotent, which determines the error for a lost response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallKind {
-    /// The call reads, or may be repeated with the same result: a lost answer is `Unavailable`.
+    /// The call only reads, or is idempotent. A lost response gives `Unavailable`.
     Repeatable,
-    /// The call changes something each time: after a lost answer its outcome is `Unknown`.
+    /// The call is not idempotent. A lost response gives `Unknown`.
     Mutation,
 }
 
-/// The status that carries a fault.
+/// Converts a fault to a status.
 #[must_use]
 pub fn fault_to_status(fault: &Fault) -> Status {
     let wire = fault_to_wire(fault);
@@ -31,7 +33,7 @@ pub fn fault_to_status(fault: &Fault) -> Status {
     Status::with_details(grpc_code(fault.code), message, wire.encode_to_vec().into())
 }
 
-/// The fault that a status carries, or the fault that a broken transport amounts to.
+/// Returns the fault that a status carries, or a fault for the transport error.
 #[must_use]
 pub fn status_to_fault(status: &Status, call: CallKind) -> Fault {
     if let Ok(wire) = v1::Fault::decode(status.details())
@@ -52,7 +54,7 @@ pub fn status_to_fault(status: &Status, call: CallKind) -> Fault {
         Code::ResourceExhausted => ErrorCode::ResourceExhausted,
         Code::Unimplemented => ErrorCode::Unsupported,
         Code::DataLoss => ErrorCode::Corrupted,
-        // A timeout of the channel arrives as Cancelled: nobody on this side cancels by status.
+        // A channel timeout arrives as Cancelled. Nothing else on this side produces that status.
         Code::DeadlineExceeded | Code::Cancelled => lost(call, ErrorCode::DeadlineExceeded),
         Code::Ok | Code::Unavailable | Code::Aborted | Code::Unknown | Code::Internal => {
             lost(call, ErrorCode::Unavailable)
@@ -61,7 +63,7 @@ pub fn status_to_fault(status: &Status, call: CallKind) -> Fault {
     Fault::new(code, transport_message(status))
 }
 
-/// A fault as a protocol message.
+/// Converts a fault to a protocol message.
 #[must_use]
 pub fn fault_to_wire(fault: &Fault) -> v1::Fault {
     v1::Fault {
@@ -71,7 +73,8 @@ pub fn fault_to_wire(fault: &Fault) -> v1::Fault {
     }
 }
 
-/// A protocol message as a fault; an unknown code (a newer peer's) is [`ErrorCode::Internal`].
+/// Converts a protocol message to a fault. An unknown code, from a newer peer, becomes
+/// [`ErrorCode::Internal`].
 #[must_use]
 pub fn wire_to_fault(wire: v1::Fault) -> Fault {
     let fault = Fault::new(ErrorCode::from_wire(&wire.code), wire.message);
@@ -100,7 +103,8 @@ fn lost(call: CallKind, otherwise: ErrorCode) -> ErrorCode {
     }
 }
 
-/// What the transport says, with the innermost cause, which is the one that tells something ("connection refused").
+/// Returns the transport's message with its innermost cause, which is the informative one
+/// ("connection refused").
 fn transport_message(status: &Status) -> String {
     let mut text = if status.message().is_empty() {
         status.code().description().to_lowercase()
@@ -141,12 +145,13 @@ fn grpc_code(code: ErrorCode) -> Code {
         ErrorCode::Unsupported => Code::Unimplemented,
         ErrorCode::Unauthenticated => Code::Unauthenticated,
         ErrorCode::PermissionDenied => Code::PermissionDenied,
-        // `ErrorCode` may grow: a code that this table does not know yet is a defect, and travels in the details.
+        // `ErrorCode` may grow. A code that is missing from this table is a bug, but still arrives
+        // in the details.
         _ => Code::Internal,
     }
 }
 
-/// The beginning of a text, at most [`MAX_TEXT_LENGTH`] bytes of it, with a note if that is not all.
+/// Truncates a text to [`MAX_TEXT_LENGTH`] bytes, and appends a note if it was longer.
 fn cut(text: &str) -> String {
     if text.len() <= MAX_TEXT_LENGTH {
         return text.to_owned();
@@ -156,11 +161,11 @@ fn cut(text: &str) -> String {
     format!("{}… [cut: {left} more bytes]", &text[..end])
 }
 
-/// As much of a message as a header takes.
+/// Truncates a message to fit in a header.
 fn status_message(text: &str) -> String {
     let mut length = 0;
     let fits = |character: &char| {
-        // A header has `%xx` for what is not plain text; to count a few signs as such is safe.
+        // Headers encode other characters as `%xx`. Overestimating a few is safe.
         let is_plain = character.is_ascii_alphanumeric() || "_-.,:;/()'".contains(*character);
         length += if is_plain {
             1
@@ -215,7 +220,7 @@ mod tests {
                 note,
                 format!(" [cut: {} more bytes]", text.len() - kept.len())
             );
-            // As HTTP/2 counts them.
+            // Compute the header size as HTTP/2 does.
             let answer = status.into_http::<()>();
             let headers = answer.headers().iter();
             let size: usize = headers

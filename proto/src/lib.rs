@@ -1,5 +1,5 @@
-//! The wire: generated messages and services, conversions to and from [`holdfast_types`], and the transport that carries gRPC
-//! over an [`holdfast_env::Net`], real or simulated.
+//! The wire protocol: generated messages and services, conversions to and from [`holdfast_types`],
+//! and the transport that carries gRPC over a real or simulated [`holdfast_env::Net`].
 
 mod convert;
 mod fault;
@@ -35,6 +35,6 @@ pub mod v1 {
 /// The descriptors of every protocol file, for the reflection service.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// The largest message either side accepts, in bytes. Reports and plan batches are cut far below it; anything larger is a
-/// broken or hostile peer.
+/// The maximum message size on either side, in bytes. Reports and plan batches are split far below
+/// it, so a larger message means a broken or hostile peer.
 pub const MAX_MESSAGE_SIZE: usize = 16 * 1024 * 1024;

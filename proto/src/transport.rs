@@ -15,28 +15,29 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::Peer;
 
-/// Connections that a server has open at once, or fewer if the listener cannot take as many. More wait in the system's backlog until
-/// one ends.
+/// The maximum number of open connections per server, unless the listener's limit is lower. Further
+/// ones wait in the system's backlog.
 const MAX_CONNECTIONS: usize = 8192;
-/// Until a new connection must have sent HTTP/2's preface. One that has sent it is kept alive, or ended, by pings.
+/// The timeout for a new connection to send the HTTP/2 preface. After that, pings keep it alive or
+/// end it.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of the preface.
 const PREFACE_LENGTH: usize = 24;
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// Between looks whether a connection has ended, and after a failed accept.
+/// The interval for polling for a free connection slot, and the backoff after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long things may take on a channel.
+/// The timeouts of a channel.
 #[derive(Debug, Clone, Copy)]
 pub struct ChannelOptions {
-    /// To open a connection. A lost SYN would otherwise wait for ever.
+    /// The timeout for connecting. Without it a lost SYN would block for ever.
     pub connect_timeout: Duration,
-    /// For one unary call, from sending to the answer; `None` for channels that carry long streams.
+    /// The timeout for one unary call; `None` for channels that carry long streams.
     pub call_timeout: Option<Duration>,
-    /// Between HTTP/2 pings, also on an idle connection.
+    /// The interval between HTTP/2 pings, even on an idle connection.
     pub keep_alive_interval: Duration,
-    /// Until an unanswered ping closes the connection.
+    /// The time after which an unanswered ping closes the connection.
     pub keep_alive_timeout: Duration,
     /// Calls carry credentials, so a connection to another machine must be encrypted.
     pub confidential: bool,
@@ -54,7 +55,7 @@ impl Default for ChannelOptions {
     }
 }
 
-/// A channel to `host:port` that connects when it is first used and again after every loss.
+/// Creates a channel to `host:port`. It connects on first use, and reconnects after every loss.
 ///
 /// # Errors
 /// The address is not `host:port`.
@@ -96,8 +97,9 @@ pub fn channel(
     )
 }
 
-/// The stream of accepted sockets that a tonic server is fed with. It never ends and never gives an error: tonic would stop serving for
-/// good. The number of open connections is bounded, and one that does not begin to speak HTTP/2 is ended.
+/// Returns the stream of accepted sockets for a tonic server. It never ends or yields an error,
+/// because tonic would then stop serving. It limits the open connections, and closes any that does
+/// not start HTTP/2.
 pub fn incoming(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<IncomingSocket>> {
     // Every open connection has a clone.
     let open = Arc::new(Once::new());
@@ -134,17 +136,17 @@ async fn accept(listener: &mut dyn Listener) -> Connection {
     }
 }
 
-/// What a client has yet to send of the preface, and until when.
+/// The bytes of the preface that a client has yet to send, and the deadline.
 struct Preface {
     missing: usize,
     until: Pin<Box<Sleep>>,
 }
 
-/// A socket as tonic wants it.
+/// A socket adapted for tonic.
 pub struct IncomingSocket {
     socket: Box<dyn Socket>,
     peer: Peer,
-    /// On a server, until the client has introduced itself.
+    /// Set on a server until the client has sent the preface.
     preface: Option<Preface>,
     /// On a server: counts among the open connections. They share one warning about TLS.
     open: Option<Arc<Once>>,

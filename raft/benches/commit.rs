@@ -9,7 +9,7 @@ use holdfast_types::{ClusterId, Digest, Fault, NodeId};
 use std::io;
 use std::time::{Duration, Instant};
 
-/// How long each line is measured.
+/// The duration of each measurement.
 const DURATION: Duration = Duration::from_secs(4);
 
 /// Bytes of one command.

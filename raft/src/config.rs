@@ -1,81 +1,88 @@
-//! What a node is started with, and the bounds that hold for every node.
+//! A node's configuration, and the limits that apply to every node.
 
 use holdfast_types::{ClusterId, ErrorCode, Fault, NodeId};
 use std::time::Duration;
 
 use crate::key_check::KeyCheck;
 
-/// The largest encoded command, in bytes. Reports and plan batches are cut far below it; it keeps one entry well inside
-/// one message.
+/// The maximum size of an encoded command, in bytes, so that an entry fits easily in one message.
+/// Reports and plan batches are split far below it.
 pub const MAX_COMMAND_SIZE: usize = 3 * 1024 * 1024;
 
-/// How many bytes of entries one AppendEntries carries, in bytes, unless a single entry is larger.
+/// The maximum bytes of entries in one AppendEntries, unless a single entry is larger.
 pub(crate) const MAX_APPEND_SIZE: usize = 4 * 1024 * 1024;
 
-/// How many entries one AppendEntries carries. A batch this long is one fsync on the follower.
+/// The maximum number of entries in one AppendEntries. The follower syncs them with one fsync.
 pub(crate) const MAX_APPEND_ENTRIES: u64 = 1024;
 
-/// The largest raft message either side accepts, in bytes: an append of the largest size and its largest last entry, or a
-/// forwarded batch, with room for the envelope.
+/// The maximum size of a Raft message on either side, in bytes. It fits a full append or forwarded
+/// batch, one more entry of maximum size, and the envelope.
 pub(crate) const MAX_RAFT_MESSAGE: usize = 8 * 1024 * 1024;
 
-/// How many bytes of snapshot travel in one chunk.
+/// The size of a snapshot chunk, in bytes.
 pub(crate) const SNAPSHOT_CHUNK_SIZE: usize = 1024 * 1024;
 
-/// How many commands one forwarded batch carries; a longer batch is forwarded in pieces.
+/// The maximum number of commands in a forwarded batch. Longer batches are split.
 pub(crate) const MAX_FORWARD_COMMANDS: usize = 1024;
 
-/// How many bytes of commands one forwarded batch carries.
+/// The maximum bytes of commands in a forwarded batch.
 pub(crate) const MAX_FORWARD_SIZE: usize = 4 * 1024 * 1024;
 
 const _: () = assert!(MAX_APPEND_SIZE + MAX_COMMAND_SIZE < MAX_RAFT_MESSAGE);
 const _: () = assert!(MAX_FORWARD_SIZE + MAX_COMMAND_SIZE < MAX_RAFT_MESSAGE);
 
-/// How one node runs. All times are real time on the node's own clock.
+/// The configuration of one node. All times are real time on the node's own clock.
 #[derive(Debug, Clone)]
 pub struct RaftConfig {
-    /// Who this node is. Never reused: a replacement gets a new id.
+    /// This node's id. Never reused: a replacement gets a new id.
     pub node: NodeId,
-    /// Where it keeps its log and snapshots; made if it does not exist.
+    /// The directory for its log and snapshots; created if it does not exist.
     pub data_dir: String,
     /// `host:port` at which the other coordinators reach it.
     pub advertised_address: String,
-    /// The cluster it must belong to, if that is known; without it, a new node joins the first cluster that adds it.
+    /// The cluster that it must belong to, if known. Otherwise a new node joins the first cluster
+    /// that adds it.
     pub cluster: Option<ClusterId>,
-    /// What shows whether another node has the same cluster key. A node with another one is never let in.
+    /// The check value of the cluster key. A node with a different key is never admitted.
     pub key_check: KeyCheck,
-    /// Between two heartbeats of the leader.
+    /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// A follower that has heard of no leader for `election_max`, and then for a random time between this and `election_max`, asks for
-    /// votes. Also for how long one answer to that is waited for.
+    /// The minimum election timeout. A follower starts an election after hearing no leader for
+    /// `election_max` plus a random time between this and `election_max`. Also the timeout for one
+    /// vote request.
     pub election_min: Duration,
-    /// See `election_min`. Also for how long a follower refuses votes after it heard of a leader.
+    /// The maximum election timeout; see `election_min`. Also how long a follower refuses votes
+    /// after it hears from a leader.
     pub election_max: Duration,
-    /// How long a proposal or a linearizable read may take, waiting for a leader included.
+    /// The timeout for a proposal or a linearizable read, including the wait for a leader.
     pub request_timeout: Duration,
-    /// How long a change of the members may take, catching up of the new one included.
+    /// The timeout for a membership change, including the new node's catch-up.
     pub membership_timeout: Duration,
-    /// How long one chunk of a snapshot may take, on either side.
+    /// The timeout for one snapshot chunk, on either side.
     pub chunk_timeout: Duration,
-    /// After how many entries a snapshot is made and the log is cut.
+    /// The number of entries after which a snapshot is taken and the log is purged.
     pub snapshot_entries: u64,
-    /// After how many bytes of entries a snapshot is made, whatever their number.
+    /// The bytes of entries after which a snapshot is taken, regardless of their number.
     pub snapshot_bytes: u64,
-    /// How many entries stay in the log behind a snapshot, so that a node that was away for a moment needs no snapshot.
+    /// The number of entries kept in the log before a snapshot, so that a briefly absent node needs
+    /// no snapshot.
     pub kept_entries: u64,
-    /// How many proposals may be in flight on this node. More are refused with [`ErrorCode::ResourceExhausted`].
+    /// The maximum number of proposals in flight on this node. More are refused with
+    /// [`ErrorCode::ResourceExhausted`].
     pub max_in_flight: usize,
-    /// Free bytes below which the node lets another one lead, or accepts no new work if there is none. It still follows and elects.
+    /// The free bytes below which the node hands over leadership, or refuses new work if no other
+    /// node can lead. It still follows and votes.
     pub disk_reserve: u64,
-    /// How often free disk space is looked at.
+    /// The interval between checks of the free disk space.
     pub disk_check_interval: Duration,
     /// Memory for the log store's pages, in bytes.
     pub cache_bytes: usize,
 }
 
 impl RaftConfig {
-    /// The defaults: an election begins 1.5 to 2 s after the last heartbeat, so that work moves on within 3 s of the loss of a leader, while
-    /// five heartbeats in a row may come late; a node uses at most 32 MiB for its log's pages.
+    /// Returns the defaults. An election begins 1.5 to 2 s after the last heartbeat, so work
+    /// resumes within 3 s of losing a leader, and five heartbeats in a row may be late. The log's
+    /// page cache is limited to 32 MiB.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -104,14 +111,14 @@ impl RaftConfig {
         }
     }
 
-    /// What openraft is configured with.
+    /// Builds openraft's configuration.
     pub(crate) fn engine(&self) -> Result<openraft::Config, Fault> {
         let config = openraft::Config {
             cluster_name: "holdfast".to_owned(),
             heartbeat_interval: millis(self.heartbeat),
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
-            // The deadline of a whole transmission is the sum of its chunks'; this only bounds what openraft may wait for.
+            // Each chunk has its own deadline. This only limits how long openraft waits.
             install_snapshot_timeout: millis(self.membership_timeout),
             max_payload_entries: MAX_APPEND_ENTRIES,
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
@@ -119,13 +126,15 @@ impl RaftConfig {
             max_in_snapshot_log_to_keep: self.kept_entries,
             replication_lag_threshold: self.kept_entries.max(1),
             enable_pre_vote: Some(true),
-            // Switched on when the node is known to have nothing to catch up with.
+            // Enabled later, once the node is known to have caught up.
             enable_elect: false,
-            // Never: followers may have committed what a leader lost in a crash before its own fsync, and a leader that goes on
-            // in its old term would write other entries under the same log ids.
+            // Never restore leadership. Followers may have committed entries that the leader lost
+            // in a crash before its own fsync. Continuing in its old term, it would write different
+            // entries under the same log ids.
             enable_leader_restore: Some(false),
-            // A follower that lost its disk is filled again; openraft's other answer is that the leader panics. What makes this safe
-            // is that such a follower does not vote before it has caught up, and follows no leader that was deposed: see `identity` and `newcomer`.
+            // Refill a follower that lost its disk; otherwise openraft's leader panics. This is
+            // safe because such a follower does not vote until it has caught up, and never follows
+            // a deposed leader. See `identity` and `newcomer`.
             allow_log_reversion: Some(true),
             backoff: "50ms 100ms 200ms ..500ms".to_owned(),
             ..openraft::Config::default()

@@ -1,4 +1,5 @@
-//! openraft's own conformance suite on our log and snapshots, and what it does not ask: crashes and damage.
+//! Runs openraft's conformance suite on our log and snapshots, and adds tests for crashes and
+//! damage.
 
 use holdfast_env::Env;
 use holdfast_env_testing::MemoryDisk;
@@ -47,7 +48,7 @@ async fn the_stores_pass_the_suite() {
     Runtime::scope(7, suite).await.expect("the suite");
 }
 
-/// A log on a disk in memory.
+/// Opens a log on an in-memory disk.
 async fn log_on(disk: &MemoryDisk) -> LogStore {
     let env = Env {
         disk: Arc::new(disk.clone()),
@@ -66,7 +67,7 @@ fn entry(term: u64, index: u64) -> Entry {
     }
 }
 
-/// Everything the log holds.
+/// Returns all entries of the log.
 async fn entries(log: &mut LogStore) -> Vec<Entry> {
     let mut reader = log.get_log_reader().await;
     reader.try_get_log_entries(..).await.expect("reads")
@@ -105,7 +106,7 @@ async fn acknowledged_entries_survive_every_crash_in_order() {
             .await
             .expect("appends");
         next = found_next + 10;
-        // These are in flight when the power goes.
+        // These are in flight when the power fails.
         log.append((next..next + 10).map(|n| entry(1, n)), IOFlushed::noop())
             .await
             .expect("queues");

@@ -1,7 +1,7 @@
-//! What a node consists of, without the state machine's types: proposing, reading, forwarding to the leader.
+//! The non-generic core of a node: proposing, reading and forwarding to the leader.
 //!
-//! What [`crate::Node`] asks of it gives boxed futures. Plain ones of a generic caller would have the whole raft engine compiled anew into every
-//! program that names a state machine.
+//! The methods that [`crate::Node`] calls return boxed futures. With plain futures, a generic
+//! caller would compile the whole Raft engine again into every program that names a state machine.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -29,17 +29,17 @@ use crate::snapshot::SnapshotStore;
 use crate::type_config::{CommandBytes, Metrics, TypeConfig};
 use crate::wire::{ForwardReply, ForwardRequest};
 
-/// How long to wait before asking again when the node that was thought to lead says that it does not.
+/// The backoff before a retry when the presumed leader replies that it does not lead.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The encoded outcome of a proposal.
 pub(crate) type ProposalResult = Result<Bytes, Fault>;
 
-/// What became of a batch that was handed over once.
+/// The result of one attempt to propose a batch.
 enum Attempt {
-    /// Nothing of it was taken; it may be tried again.
+    /// None of it was accepted, so it may be retried.
     NotTaken(Fault),
-    /// One result for each.
+    /// One result for each command.
     Done(Vec<ProposalResult>),
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Core {
     pub(crate) writer: LogWriter,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) participation: watch::Receiver<Participation>,
-    /// What another node has said of this one's participation.
+    /// This node's participation, as reported by another node.
     pub(crate) peer_report: watch::Sender<Participation>,
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) in_flight: Semaphore,
@@ -63,26 +63,26 @@ pub(crate) struct Core {
     /// For [`crate::NodeReport::key_file`].
     pub(crate) key_file: watch::Sender<Option<(u32, Vec<String>)>>,
     pub(crate) stop: watch::Sender<bool>,
-    /// Whom this node follows before it has caught up for the first time.
+    /// The leader that this node follows until it has first caught up.
     pub(crate) leader: ConfirmedLeader,
     /// When it was started, on the monotonic clock.
     pub(crate) started: Duration,
-    /// Held while a snapshot comes in.
+    /// Held while a snapshot is being received.
     pub(crate) receiving: tokio::sync::Mutex<()>,
 }
 
 impl Core {
-    /// What openraft says of itself.
+    /// Returns openraft's metrics.
     pub(crate) fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    /// Stands for election from now on, if it may.
+    /// Enables elections, if this node may stand.
     pub(crate) fn let_stand(&self) {
         self.raft.runtime_config().elect(self.identity.is_settled());
     }
 
-    /// Proposes commands in order, here or at the leader. One result for each command.
+    /// Proposes commands in order, locally or through the leader. Returns one result per command.
     pub(crate) fn propose(&self, commands: Vec<Bytes>) -> BoxFuture<'_, Vec<ProposalResult>> {
         Box::pin(async move {
             let mut results = Vec::with_capacity(commands.len());
@@ -110,7 +110,7 @@ impl Core {
         }
     }
 
-    /// Repeats only what is known not to have been taken.
+    /// Retries only a batch that is known not to have been accepted.
     async fn attempt_until_taken(
         &self,
         batch: &[Bytes],
@@ -135,7 +135,7 @@ impl Core {
         }
     }
 
-    /// Proposes on this node, which must be the leader. For clients of this node and for those that were forwarded.
+    /// Proposes on this node, which must be the leader. Serves both local and forwarded requests.
     pub(crate) async fn propose_as_leader(
         &self,
         batch: Vec<Bytes>,
@@ -165,7 +165,8 @@ impl Core {
             results.push(match answer {
                 Ok(Ok(written)) => Ok(written.response.0),
                 Ok(Err(ClientWriteError::ForwardToLeader(_))) if results.is_empty() => {
-                    // One batch is one message to the core: if it did not take the first, it took none.
+                    // A batch is one message to the core, so if the first command was refused, all
+                    // were.
                     return Attempt::NotTaken(self.no_leader());
                 }
                 Ok(Err(_)) | Err(_) => Err(self.outcome_unknown()),
@@ -195,7 +196,8 @@ impl Core {
         }
     }
 
-    /// The index up to which a linearizable read must see. Asks the leader, until the deadline.
+    /// Returns the index that a linearizable read must see. Keeps asking the leader until the
+    /// caller's deadline.
     pub(crate) fn read_index(&self) -> BoxFuture<'_, Result<u64, Fault>> {
         Box::pin(async move {
             self.check_participation()?;
@@ -220,7 +222,7 @@ impl Core {
         })
     }
 
-    /// The same on this node, which must be the leader: a quorum confirms that it still is.
+    /// Returns the read index on this node, after a quorum confirms that it is still the leader.
     pub(crate) async fn read_index_as_leader(&self) -> Result<u64, Fault> {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(linearizer.read_log_id().index()),
@@ -238,7 +240,7 @@ impl Core {
         }
     }
 
-    /// Asks the leader for something.
+    /// Sends a request to the leader.
     pub(crate) async fn forward(
         &self,
         (node, address): (NodeId, &str),
@@ -256,8 +258,8 @@ impl Core {
             .await
     }
 
-    /// Waits until there is a leader: another node with its address, or `None` for this one. Waits for ever if this node has
-    /// stopped, so it is only used under a deadline; see [`Core::no_leader`].
+    /// Waits for a leader. Returns its id and address, or `None` if it is this node. Never returns
+    /// if this node has stopped, so callers must set a deadline; see [`Core::no_leader`].
     pub(crate) async fn wait_for_leader(&self) -> Option<(NodeId, String)> {
         let mut leadership = self.leadership.clone();
         loop {
@@ -278,12 +280,12 @@ impl Core {
         }
     }
 
-    /// The fault of a node that takes part no more.
+    /// Fails if this node no longer participates.
     fn check_participation(&self) -> Result<(), Fault> {
         let participation = self.participation.borrow().clone();
         match participation {
             Participation::Running => Ok(()),
-            // Nothing was done, and the cluster goes on: clients that know other coordinators ask those.
+            // Nothing was done and the cluster continues, so clients should try other coordinators.
             Participation::Removed => Err(Fault {
                 code: ErrorCode::NoLeader,
                 ..self.stopped()
@@ -292,7 +294,7 @@ impl Core {
         }
     }
 
-    /// Room for so many proposals, or the fault that says there is none.
+    /// Reserves capacity for `count` proposals, or fails.
     fn admit(&self, count: usize) -> Result<SemaphorePermit<'_>, Fault> {
         self.check_participation()?;
         let many = u32::try_from(count).unwrap_or(u32::MAX);
@@ -308,7 +310,7 @@ impl Core {
         })
     }
 
-    /// No leader was found, or it changed before anything was handed over.
+    /// Builds the error for when no leader was found, or it changed before anything was sent.
     pub(crate) fn no_leader(&self) -> Fault {
         if let Err(stopped) = self.check_participation() {
             return stopped;
@@ -325,7 +327,7 @@ impl Core {
         .hint(quorum)
     }
 
-    /// Why this node takes part no more.
+    /// Returns the reason why this node no longer participates.
     pub(crate) fn stopped(&self) -> Fault {
         match &*self.participation.borrow() {
             Participation::Stopped(fault) => fault.clone(),
@@ -383,7 +385,7 @@ impl Core {
     }
 }
 
-/// Cuts commands into batches that one message can carry.
+/// Splits commands into batches that fit in one message.
 fn batches(commands: Vec<Bytes>) -> Vec<Vec<Bytes>> {
     let mut batches = Vec::new();
     let mut batch = Vec::new();

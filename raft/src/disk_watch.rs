@@ -1,4 +1,5 @@
-//! The free space of this node's disk. A leader that has hardly any lets another node lead; if none has room, it accepts no new work.
+//! Monitors this node's free disk space. A leader that is nearly full hands over leadership. If no
+//! other node has space, it refuses new work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,29 +9,30 @@ use holdfast_types::{NodeId, Timestamp};
 use crate::core::Core;
 use crate::members::Member;
 
-/// What this node knows of its room.
+/// The state of this node's free space.
 #[derive(Debug, Default)]
 pub(crate) struct FreeSpace {
-    /// Less than the reserve is free.
+    /// Whether less than the reserve is free.
     is_short: AtomicBool,
-    /// Since when the same is so of a leader in whose place no other node can lead: microseconds since the epoch, and 0 if it is not so.
+    /// When this node began to refuse work as a nearly full leader without a successor, in
+    /// microseconds since the epoch; 0 if it does not refuse.
     cramped_since: AtomicU64,
 }
 
 impl FreeSpace {
-    /// Whether less than the reserve is free.
+    /// Returns whether less than the reserve is free.
     pub(crate) fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Relaxed)
     }
 
-    /// Since when new work is refused, if it is.
+    /// Returns when the node began to refuse new work, if it does.
     pub(crate) fn cramped_since(&self) -> Option<Timestamp> {
         let since = self.cramped_since.load(Ordering::Relaxed);
         (since != 0).then(|| Timestamp::from_micros(since))
     }
 }
 
-/// Looks at the free space now and from now on, and whenever the leader changes.
+/// Checks the free space now, then periodically and at every change of leader.
 pub(crate) async fn start(core: Arc<Core>) {
     look(&core).await;
     drop(tokio::spawn(async move {
@@ -81,10 +83,11 @@ async fn look(core: &Core) {
     }
 }
 
-/// Has a node that has room lead instead of this one. Whether one does.
+/// Transfers leadership to a node that has space. Returns whether one took over.
 async fn hand_over(core: &Core) -> bool {
     for member in core.successors() {
-        // Leadership is offered only to those who can take it: a leader that waits for a successor takes no work.
+        // Offer leadership only to nodes that can take it, because a leader accepts no work during
+        // a transfer.
         let report = core.report_of(&member, core.config.election_max).await;
         if !report.is_ok_and(|report| report.can_lead()) {
             continue;
@@ -100,7 +103,7 @@ async fn hand_over(core: &Core) -> bool {
 }
 
 impl Core {
-    /// The other voters if this node leads, those first that are known to be furthest.
+    /// Returns the other voters, most up to date first. Empty unless this node leads.
     pub(crate) fn successors(&self) -> Vec<Member> {
         let metrics = self.metrics();
         let Some(matched) = metrics.replication.as_ref() else {

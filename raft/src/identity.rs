@@ -1,9 +1,11 @@
-//! The file `identity.json`: which node of which cluster a data directory belongs to, and whether it may vote.
+//! The file `identity.json`, which records a data directory's node and cluster, and whether the
+//! node may vote.
 //!
-//! A node whose directory is empty and that is found by a running cluster may be new, or it may have lost its disk: then it once
-//! promised votes and acknowledged entries that it does not know of. So it is *joining*: it neither votes nor stands for
-//! election until it has caught up with a leader, and with that holds again whatever it had helped to commit. And it follows only a leader that
-//! the others confirm: see `newcomer`.
+//! A node with an empty directory that a running cluster contacts may be new, or may have lost its
+//! disk. In that case it has forgotten the votes that it granted and the entries that it
+//! acknowledged. It is therefore *joining*: it neither votes nor stands for election until it has
+//! caught up with a leader, and so regained everything that it helped to commit. It also follows
+//! only a leader that the others confirm; see `newcomer`.
 
 use holdfast_env::Env;
 use holdfast_types::{ClusterId, ErrorCode, Fault, NodeId};
@@ -15,19 +17,19 @@ use crate::key_check::KeyCheck;
 
 const FILE: &str = "identity.json";
 
-/// The version that is written.
+/// The version in which the file is written.
 const VERSION: u32 = 1;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct IdentityFile {
     version: u32,
     node: u64,
-    /// As 32 hexadecimal digits; nothing until the node belongs to a cluster.
+    /// The cluster id as 32 hexadecimal digits; `None` until the node belongs to a cluster.
     cluster: Option<String>,
     /// Whether it has yet to catch up for the first time.
     #[serde(default)]
     joining: bool,
-    /// The key check of the key with which it came to its cluster, in hexadecimal digits.
+    /// The check value, in hexadecimal, of the key with which it joined its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key_check: Option<String>,
 }
@@ -42,33 +44,34 @@ struct ClusterBinding {
 /// How a node comes to belong to a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum JoinMode {
-    /// The cluster is being founded: there is nothing yet that could have been forgotten.
+    /// The cluster is new, so the node cannot have forgotten anything.
     Founding,
-    /// The cluster was there before.
+    /// The cluster already exists.
     Joining,
 }
 
-/// Who this node is. The cluster is set once, durably, before the node says anything in its name.
+/// This node's identity. The cluster is set once, durably, before the node sends any message as a
+/// member.
 #[derive(Debug)]
 pub(crate) struct Identity {
     env: Env,
     path: String,
     node: NodeId,
-    /// The only cluster that it may join, if that was said.
+    /// The only cluster that it may join, if configured.
     expected: Option<ClusterId>,
     binding: Mutex<ClusterBinding>,
-    /// Of the key that it was started with.
+    /// The check value of the key that it was started with.
     key_check: KeyCheck,
     /// Held while the file is written.
     turn: tokio::sync::Mutex<()>,
 }
 
 impl Identity {
-    /// Reads the identity of a data directory, or gives it one.
+    /// Reads a data directory's identity, or creates it.
     ///
     /// # Errors
-    /// `WrongCluster` if the directory belongs to another node or cluster, or was made with another key; `Corrupted` if it cannot
-    /// be told.
+    /// `WrongCluster` if the directory belongs to another node or cluster, or was created with
+    /// another key. `Corrupted` if the file is unreadable.
     pub(crate) async fn open(env: &Env, config: &RaftConfig) -> Result<Self, Fault> {
         let RaftConfig {
             data_dir,
@@ -107,7 +110,7 @@ impl Identity {
             {
                 return Err(key_check.changed(data_dir, cluster));
             }
-            // What an earlier version wrote does not say it.
+            // Files from an earlier version have no key check.
             is_complete = binding.cluster.is_none() || found_check.is_some();
         }
         let binding = found.map(|(_, binding, _)| binding).unwrap_or_default();
@@ -130,18 +133,18 @@ impl Identity {
         self.node
     }
 
-    /// The cluster, once there is one.
+    /// Returns the cluster, once the node has one.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.binding().cluster
     }
 
-    /// Whether it may vote and lead, as far as this is concerned.
+    /// Returns whether its identity allows the node to vote and lead.
     pub(crate) fn is_settled(&self) -> bool {
         let binding = self.binding();
         binding.cluster.is_some() && !binding.joining
     }
 
-    /// Belongs to a cluster from now on.
+    /// Binds the node to a cluster.
     ///
     /// # Errors
     /// `WrongCluster` if it belongs to another one.
@@ -153,7 +156,7 @@ impl Identity {
         }
         let _turn = self.turn.lock().await;
         if let Some(own) = self.cluster() {
-            // Another message was faster.
+            // A concurrent message set the cluster first.
             return if own == cluster {
                 Ok(())
             } else {
@@ -169,7 +172,7 @@ impl Identity {
         Ok(())
     }
 
-    /// It has caught up: it votes from now on.
+    /// Records that the node has caught up, and may vote from now on.
     pub(crate) async fn settle(&self) -> Result<(), Fault> {
         let _turn = self.turn.lock().await;
         let binding = self.binding();
@@ -188,12 +191,13 @@ impl Identity {
         *self.binding.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the other nodes can tell by that it has their key.
+    /// Returns the value that shows other nodes that it has their key.
     pub(crate) fn key_check(&self) -> &KeyCheck {
         &self.key_check
     }
 
-    /// Whether a message is from this node's cluster and for this node. A node without a cluster takes any.
+    /// Checks that a message is from this node's cluster and for this node. A node without a
+    /// cluster accepts any cluster.
     pub(crate) fn check(&self, cluster: ClusterId, target: u64) -> Result<(), Fault> {
         if let Some(own) = self.cluster().or(self.expected)
             && own != cluster

@@ -1,15 +1,15 @@
-//! Whether two nodes have the same cluster key, without either showing it.
+//! Checks that two nodes have the same cluster key, without revealing it.
 
 use holdfast_types::{ClusterId, ErrorCode, Fault, NodeId};
 use std::fmt;
 
-/// A value that is computed from the cluster key and tells nothing of it, and where the key came from. The default compares equal to
-/// everything: for clusters without a key.
+/// A value derived from the cluster key that reveals nothing about it, and the key's origin. The
+/// default matches every key, for clusters without one.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct KeyCheck {
     /// Equal for the key files of one cluster, also after its key was changed.
     pub value: Vec<u8>,
-    /// For people: the path of the key file.
+    /// The path of the key file, for messages.
     pub origin: String,
 }
 
@@ -20,12 +20,12 @@ impl fmt::Debug for KeyCheck {
 }
 
 impl KeyCheck {
-    /// Whether the other side may have the same key.
+    /// Returns whether the other side may have the same key.
     pub(crate) fn agrees(&self, other: &[u8]) -> bool {
         self.value.is_empty() || other.is_empty() || self.value == other
     }
 
-    /// The value as it is written to files.
+    /// Returns the value in hexadecimal, as written to files.
     pub(crate) fn to_hex(&self) -> Option<String> {
         (!self.value.is_empty()).then(|| self.value.iter().map(|b| format!("{b:02x}")).collect())
     }
@@ -37,7 +37,8 @@ impl KeyCheck {
         }
     }
 
-    /// The fault of a node that was started with another key than the one that its directory was made with.
+    /// Builds the error for a node whose key differs from the one that its directory was created
+    /// with.
     pub(crate) fn changed(&self, data_dir: &str, cluster: ClusterId) -> Fault {
         let text = format!(
             "data directory {data_dir} belongs to cluster {cluster}, and {} is not that cluster's",
@@ -46,7 +47,7 @@ impl KeyCheck {
         wrong_key(text)
     }
 
-    /// The fault of a node that is to join a cluster whose key it does not have.
+    /// Builds the error for a node that lacks the key of the cluster that it should join.
     pub(crate) fn refused(&self, node: NodeId, cluster: ClusterId, from: u64) -> Fault {
         let text = format!(
             "node {node} cannot join cluster {cluster}: {} is not the one of its node {from}",
@@ -55,7 +56,7 @@ impl KeyCheck {
         wrong_key(text)
     }
 
-    /// The fault for a node that asks with another key.
+    /// Builds the error for a request from a node with another key.
     pub(crate) fn stranger(&self, node: NodeId, from: u64) -> Fault {
         let text = format!(
             "node {from} has another cluster key than node {node}, which read it from {}",

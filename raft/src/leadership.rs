@@ -1,4 +1,4 @@
-//! Who leads, and whether this node takes part: watched from openraft's metrics.
+//! Derives leadership and this node's participation from openraft's metrics.
 
 use holdfast_types::{ErrorCode, Fault, NodeId};
 use openraft::async_runtime::WatchReceiver;
@@ -13,28 +13,28 @@ use crate::machine::Machine;
 use crate::machine_store::MachineStore;
 use crate::type_config::{Metrics, TypeConfig};
 
-/// Who leads, as far as this node knows.
+/// This node's view of the leadership.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leadership {
     /// The leader and its advertised address.
     pub leader: Option<(NodeId, String)>,
-    /// The term this node is in.
+    /// This node's current term.
     pub term: u64,
-    /// Whether it is this node. A leader that is cut off believes so for a while: before acting on time, ask
-    /// [`crate::Node::quorum_acked_within`].
+    /// Whether this node is the leader. A partitioned leader still believes so for a while, so
+    /// check [`crate::Node::quorum_acked_within`] before acting on a timeout.
     pub is_self: bool,
 }
 
-/// Whether this node takes part.
+/// Whether this node participates in its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Participation {
-    /// It does, or waits to be added.
+    /// It participates, or is waiting to be added.
     #[default]
     Running,
-    /// It was removed from its cluster, for good.
+    /// It was permanently removed from its cluster.
     Removed,
-    /// Its storage failed, it was shut down, or it was refused by the cluster that it should join: it serves nothing any more. The
-    /// process should end.
+    /// It serves nothing, because its storage failed, it was shut down, or the cluster refused it.
+    /// The process should exit.
     Stopped(Fault),
 }
 
@@ -44,12 +44,12 @@ pub(crate) struct WatchInputs {
     pub(crate) writer: LogWriter,
     pub(crate) log: LogReader,
     pub(crate) machine: Arc<dyn Machine>,
-    /// What another node has said of this one's participation.
+    /// This node's participation, as reported by another node.
     pub(crate) peer_report: watch::Receiver<Participation>,
     pub(crate) stop: watch::Receiver<bool>,
 }
 
-/// Turns openraft's metrics into what others watch.
+/// Publishes leadership and participation from openraft's metrics.
 struct Watcher {
     watched: WatchInputs,
     node: NodeId,
@@ -59,7 +59,7 @@ struct Watcher {
 }
 
 impl WatchInputs {
-    /// Starts to watch, until raft stops.
+    /// Starts the watcher, which runs until Raft stops.
     pub(crate) fn start(
         self,
         config: &RaftConfig,
@@ -94,13 +94,13 @@ impl Watcher {
             if now.running_state.is_err() {
                 return;
             }
-            // Asked for once per snapshot: the next one resets the count.
+            // Trigger only once per snapshot. The next snapshot resets the count.
             let asked_at = Some(now.snapshot.map(|id| id.index));
             if self.watched.log.bytes_since_snapshot() > self.snapshot_bytes
                 && snapshot_asked_at != asked_at
             {
                 snapshot_asked_at = asked_at;
-                // It fails only when raft has stopped, which the next turn finds out.
+                // This fails only if Raft has stopped, which the next iteration detects.
                 let _ = self.watched.raft.trigger().snapshot().await;
             }
             tokio::select! {
@@ -145,7 +145,7 @@ impl Watcher {
         });
     }
 
-    /// Raft runs no more: nobody leads from here.
+    /// Publishes that Raft has stopped and that there is no leader.
     fn stopped(&self, metrics: &Metrics) {
         self.leadership.send_replace(Leadership {
             term: metrics.current_term,
@@ -173,7 +173,7 @@ impl Watcher {
     }
 }
 
-/// Reads who leads out of the metrics.
+/// Extracts the leadership from the metrics.
 pub(crate) fn leadership_of(metrics: &Metrics) -> Leadership {
     let is_self = metrics.state == ServerState::Leader;
     let leader = metrics.current_leader.and_then(|id| {

@@ -14,7 +14,7 @@ impl StateMachine for Ledger {
     }
 
     fn apply(&mut self, position: LogPosition, command: &Command) -> Outcome {
-        // The leader computes the effects that are pending from the state, so those of one command are not needed.
+        // Discard the effects: the leader computes the pending ones from the state.
         let (outcome, _effects) = Self::apply(self, position, command);
         outcome
     }

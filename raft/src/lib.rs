@@ -1,20 +1,22 @@
 //! Consensus for the coordinators: openraft behind one handle, [`Node`].
 //!
 //! # Purpose
-//! Replicates the commands of a [`StateMachine`] among the coordinators, keeps them on disk, and lets any node propose,
-//! read and change the members. openraft's types stay inside.
+//! Replicates the commands of a [`StateMachine`] among the coordinators and stores them on disk.
+//! Any node can propose, read and change the membership. openraft's types are not exposed.
 //!
 //! # Invariants
-//! A node acknowledges a vote or an entry only when it is durable. It applies only committed entries, in order, once. It
-//! serves no byte whose checksum is wrong. It talks only to nodes of its own cluster. A node id is used once.
+//! A node acknowledges a vote or an entry only when it is durable. It applies only committed
+//! entries, once and in order. It never serves data with a wrong checksum. It talks only to nodes
+//! of its own cluster. A node id is used once.
 //!
 //! # Concurrency
-//! openraft's tasks, the log's writer, a watcher and a disk check run beside the callers on whatever tokio runtime the node
-//! was started in. Files are touched only inside `Env::blocking`.
+//! openraft's tasks, the log writer, a watcher and a disk check run on the tokio runtime in which
+//! the node was started. Files are accessed only inside `Env::blocking`.
 //!
 //! # Crash consistency
-//! State lives in memory. A start loads the last snapshot and applies the log behind it, as far as it is known to be
-//! committed; see `log_store` and `snapshot` for what each write promises.
+//! The state is in memory. At start-up a node loads the last snapshot, and applies the later
+//! entries that it knows to be committed. See `log_store` and `snapshot` for the guarantees of each
+//! write.
 
 #![warn(missing_debug_implementations)]
 
@@ -57,5 +59,5 @@ pub use node::Node;
 pub use service::{RaftServer, RaftService};
 pub use status::{MemberStatus, NodeReport, RaftStatus};
 
-/// A coordinator's node: the one whose state machine is the ledger.
+/// A coordinator's node, whose state machine is the ledger.
 pub type RaftNode = Node<holdfast_ledger::Ledger>;

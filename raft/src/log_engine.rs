@@ -1,4 +1,5 @@
-//! The file `raft.redb`: log entries, vote, committed and purged marks, snapshot pointer. Synchronous.
+//! The file `raft.redb`: log entries, vote, committed and purged marks, snapshot pointer.
+//! Synchronous.
 
 use holdfast_env::{Disk, RedbFile};
 use holdfast_types::{Digest, ErrorCode, Fault};
@@ -12,7 +13,7 @@ use crate::type_config::{Entry, LogId, Vote};
 use openraft::entry::RaftEntry;
 use serde::{Deserialize, Serialize};
 
-/// The current snapshot, as the raft log's file names it.
+/// The reference to the current snapshot in the Raft log's file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotPointer {
     pub(crate) name: String,
@@ -37,16 +38,16 @@ pub(crate) enum LogWrite {
     Truncate(u64),
     /// Drops the entries up to and including a log id.
     Purge(LogId),
-    /// The vote.
+    /// Stores the vote.
     Vote(Vote),
-    /// What is known to be committed.
+    /// Stores the committed mark.
     Committed(Option<LogId>),
-    /// The current snapshot.
+    /// Stores the pointer to the current snapshot.
     Pointer(SnapshotPointer),
 }
 
 impl LogWrite {
-    /// About how many bytes it writes, to bound a group.
+    /// Returns the approximate size in bytes, to limit a group.
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Append(entries) => entries.iter().map(|(_, record)| record.len()).sum(),
@@ -66,7 +67,7 @@ pub(crate) struct StoredLog {
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
     pub(crate) pointer: Option<SnapshotPointer>,
-    /// The last entry; without entries, the last purged one.
+    /// The id of the last entry, or of the last purged one if there are none.
     pub(crate) last: Option<LogId>,
     /// Bytes of all entries.
     pub(crate) entry_bytes: u64,
@@ -81,10 +82,10 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    /// Opens or makes the file and reads every record in it.
+    /// Opens or creates the file, and reads every record in it.
     ///
     /// # Errors
-    /// `Corrupted` if any page or record is damaged or missing; the file is left as it is.
+    /// `Corrupted` if any page or record is damaged or missing. The file is left unchanged.
     pub(crate) fn open(
         disk: &dyn Disk,
         path: &str,
@@ -98,7 +99,8 @@ impl Engine {
             .hint("stop the other node, or give this one a data directory of its own"),
             _ => storage_fault(path, &error),
         })?;
-        // A truncated or foreign file can trip an assertion inside the storage engine; that is the same finding.
+        // A truncated or foreign file can trip an assertion in the storage engine. Treat that as
+        // corruption too.
         let opened = catch_unwind(AssertUnwindSafe(|| {
             Builder::new()
                 .set_cache_size(cache)
@@ -128,12 +130,13 @@ impl Engine {
         &self.path
     }
 
-    /// Makes all changes durable, or fails. After a failure nothing more may be written: what is on disk is one of the two.
+    /// Makes all changes durable atomically. After a failure nothing more may be written, because
+    /// the disk holds either the old or the new state.
     pub(crate) fn commit(&self, writes: &[LogWrite]) -> io::Result<()> {
         self.with(|database| {
             let mut transaction = database.begin_write()?;
-            // With one phase, a damaged last commit is taken for one that a crash interrupted, and the state before it for the newest: a vote or an
-            // entry that was acknowledged would be gone without a word.
+            // With one-phase commit, a damaged last commit looks like an interrupted one and is
+            // rolled back. An acknowledged vote or entry would then be lost silently.
             transaction.set_two_phase_commit(true);
             {
                 let mut entries = transaction.open_table(ENTRIES)?;
@@ -161,7 +164,8 @@ impl Engine {
         })
     }
 
-    /// The entries from `start` on: at most `count`, and no more than `limit` bytes after the first. Stops at a gap.
+    /// Reads at most `count` entries from `start`, and at most `limit` bytes unless the first entry
+    /// alone is larger. Stops at a gap.
     pub(crate) fn read(&self, start: u64, count: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let mut found = Vec::new();
         let mut bytes = 0;
@@ -183,7 +187,7 @@ impl Engine {
         Ok(found)
     }
 
-    /// Lets the file go. Everything after it fails.
+    /// Closes the file. All later operations fail.
     pub(crate) fn close(&self) {
         let database = self
             .database
@@ -197,7 +201,7 @@ impl Engine {
         }
     }
 
-    /// Makes the tables of a new file.
+    /// Creates the tables of a new file.
     fn prepare(&self) -> io::Result<()> {
         self.commit(&[])
     }
@@ -266,13 +270,13 @@ impl Engine {
     }
 }
 
-/// An entry as its record.
+/// Encodes an entry as a record, and returns it with its index.
 pub(crate) fn encode_entry(entry: &Entry) -> io::Result<(u64, Vec<u8>)> {
     let index = entry.log_id.index;
     Ok((index, record::encode(&index.to_be_bytes(), entry)?))
 }
 
-/// The finding that an entry is not where it must be.
+/// Builds the error for a missing entry.
 pub(crate) fn missing(path: &str, index: u64) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
@@ -290,7 +294,7 @@ fn put<T: Serialize>(
     Ok(())
 }
 
-/// Keeps the kind of an I/O error, so that a full disk is still one further up.
+/// Converts a redb error, keeping the I/O error kind so that callers can recognise a full disk.
 fn io_error(error: redb::Error) -> io::Error {
     match error {
         redb::Error::Io(error) => error,
@@ -299,7 +303,7 @@ fn io_error(error: redb::Error) -> io::Error {
     }
 }
 
-/// An I/O error of the raft log as the operator sees it.
+/// Converts an I/O error of the Raft log to a fault for operators.
 pub(crate) fn storage_fault(path: &str, error: &io::Error) -> Fault {
     let text = format!("raft storage {path}: {error}");
     match error.kind() {

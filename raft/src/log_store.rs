@@ -1,20 +1,21 @@
-//! The log as openraft sees it.
+//! openraft's log storage.
 //!
 //! # Purpose
-//! Log entries, vote and marks of one node, over [`Engine`] (the file) and [`Tail`] (what is known without looking).
+//! Stores one node's log entries, vote and marks, using [`Engine`] (the file) and [`Tail`] (the
+//! in-memory state).
 //!
 //! # Invariants
-//! The log has no gap. What [`Tail`] says is what the file will say when every queued write is done. An entry is never
-//! served unless its checksum and its index are right.
+//! The log has no gap. [`Tail`] matches the file as it will be once every queued write is done. An
+//! entry is served only if its checksum and index are correct.
 //!
 //! # Concurrency
-//! openraft writes from one task; readers (replication, applying) run beside it. Writes are queued in order and made
-//! durable in groups by the [`LogWriter`]'s task.
+//! openraft writes from one task, while replication and the state machine read concurrently. Writes
+//! are queued in order, and the [`LogWriter`]'s task makes them durable in groups.
 //!
 //! # Crash consistency
-//! A vote is durable before `save_vote` returns, an entry before its callback is called. Everything of one group is
-//! durable together or not at all. A purge or truncation may be lost in a crash: the older state is as good, because
-//! nothing that was queued after it was acknowledged either.
+//! A vote is durable before `save_vote` returns, and an entry before its callback is called. Each
+//! group is atomic. A crash may lose a purge or truncation. That is safe, because nothing queued
+//! after it was acknowledged either.
 
 use futures::{Stream, StreamExt, stream};
 use holdfast_env::Env;
@@ -35,7 +36,7 @@ use crate::type_config::{Entry, LogId, TypeConfig, Vote};
 /// The log's file in a node's directory.
 const FILE: &str = "raft.redb";
 
-/// How often a read is planned anew when the log changed under it.
+/// The maximum number of attempts at a read while the log changes concurrently.
 const READ_ATTEMPTS: usize = 4;
 
 /// Reads the log. Cheap to clone.
@@ -51,7 +52,7 @@ pub(crate) struct LogReader {
 pub(crate) struct LogStore {
     reader: LogReader,
     writer: LogWriter,
-    /// Number of the last append, counted from 1.
+    /// The sequence number of the last append, from 1.
     sequence: u64,
 }
 
@@ -59,7 +60,7 @@ impl LogStore {
     /// Opens the log in a directory, checking every record.
     ///
     /// # Errors
-    /// `Corrupted` names what is damaged.
+    /// `Corrupted`, with the location of the damage.
     pub(crate) async fn open(
         env: &Env,
         data_dir: &str,
@@ -87,24 +88,24 @@ impl LogStore {
         Ok((store, pointer))
     }
 
-    /// The queue of writes, which the snapshot store shares.
+    /// Returns the write queue, which the snapshot store shares.
     pub(crate) fn writer(&self) -> LogWriter {
         self.writer.clone()
     }
 
-    /// A reader, for what it knows about the log's size.
+    /// Returns a reader, which also tracks the log's size.
     pub(crate) fn reader(&self) -> LogReader {
         self.reader.clone()
     }
 }
 
 impl LogReader {
-    /// Bytes of the entries that came since the last snapshot.
+    /// Returns the bytes of entries appended since the last snapshot.
     pub(crate) fn bytes_since_snapshot(&self) -> u64 {
         self.tail().bytes_since_snapshot
     }
 
-    /// A snapshot was made: counts from zero again.
+    /// Resets that byte count after a snapshot.
     pub(crate) fn snapshot_made(&self) {
         self.tail().bytes_since_snapshot = 0;
     }
@@ -113,7 +114,8 @@ impl LogReader {
         self.tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The entries of `[start, end)` that the log has, at most `limit` bytes after the first.
+    /// Reads the log's entries in `[start, end)`, at most `limit` bytes unless the first entry
+    /// alone is larger.
     async fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let mut lost = start;
         for _ in 0..READ_ATTEMPTS {
@@ -134,7 +136,8 @@ impl LogReader {
             if complete || (limit != usize::MAX && !entries.is_empty()) {
                 return Ok(entries);
             }
-            // Either the log was cut under this read, and the next plan knows it, or an entry is gone.
+            // Either the log was cut during this read, which the next plan will reflect, or an
+            // entry is missing.
             lost = first + entries.len() as u64;
         }
         Err(missing(self.engine.path(), lost))
@@ -171,7 +174,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        // In pieces, because what is to be applied after a restart may be as long as the log.
+        // Read in pieces, because after a restart the whole log may need to be applied.
         let (start, end) = bounds(&range);
         let reader = self.clone();
         stream::unfold(Some(start), move |next| {

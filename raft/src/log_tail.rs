@@ -1,12 +1,12 @@
-//! What the log store knows without looking at the disk: its marks, and the last entries.
+//! The log store's in-memory state: its marks and the most recent entries.
 
 use std::collections::VecDeque;
 
 use crate::log_engine::StoredLog;
 use crate::type_config::{Entry, LogId, Vote};
 
-/// How many bytes of entries stay in memory after they are on disk. Replication and applying read an entry shortly after
-/// it was appended, so most reads end here.
+/// The bytes of entries that stay in memory once they are on disk. Replication and the state
+/// machine read an entry soon after its append, so this serves most reads.
 const TAIL_BYTES: usize = 4 * 1024 * 1024;
 
 /// A log entry that is kept in memory.
@@ -14,12 +14,14 @@ const TAIL_BYTES: usize = 4 * 1024 * 1024;
 struct TailEntry {
     entry: Entry,
     size: usize,
-    /// Number of the write that brings it to disk.
+    /// The sequence number of the write that stores it.
     sequence: u64,
 }
 
-/// Invariants: the entries in memory are the last ones of the log, without a gap; every entry that is not on disk yet is
-/// among them; so what is older than the first of them is on disk as it shall be.
+/// The log's marks and most recent entries.
+///
+/// The entries in memory are a gapless suffix of the log, and include all that are not yet on disk.
+/// All older entries are therefore on disk in their final form.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     pub(crate) vote: Option<Vote>,
@@ -30,11 +32,11 @@ pub(crate) struct Tail {
     first: u64,
     recent: VecDeque<TailEntry>,
     recent_bytes: usize,
-    /// Bytes of entries that came since the last snapshot.
+    /// The bytes of entries appended since the last snapshot.
     pub(crate) bytes_since_snapshot: u64,
 }
 
-/// What a read has to fetch from disk, and what follows it from memory.
+/// The entries that a read fetches from disk, and those that follow from memory.
 #[derive(Debug)]
 pub(crate) struct ReadPlan {
     pub(crate) start: u64,
@@ -43,7 +45,7 @@ pub(crate) struct ReadPlan {
 }
 
 impl Tail {
-    /// What a file held when it was opened; all of it is on disk.
+    /// Creates the tail of a newly opened file, whose entries are all on disk.
     pub(crate) fn resume(loaded: &StoredLog) -> Self {
         Self {
             vote: loaded.vote,
@@ -56,7 +58,7 @@ impl Tail {
         }
     }
 
-    /// Adds an entry that write `sequence` brings to disk.
+    /// Adds an entry that write `sequence` will store.
     pub(crate) fn push(&mut self, entry: Entry, size: usize, sequence: u64) {
         if self.last == self.purged {
             self.first = entry.log_id.index;
@@ -96,7 +98,7 @@ impl Tail {
         self.first = self.first.max(upto.index + 1);
     }
 
-    /// All writes up to `sequence` are on disk: memory that is not needed any more is given back.
+    /// Frees surplus entries, once all writes up to `sequence` are on disk.
     pub(crate) fn flushed(&mut self, sequence: u64) {
         while self.recent_bytes > TAIL_BYTES
             && let Some(recent) = self
@@ -107,7 +109,8 @@ impl Tail {
         }
     }
 
-    /// How to read `[start, end)`, cut to what the log has, with at most `limit` bytes after the first entry from memory.
+    /// Plans a read of `[start, end)`, clamped to the log. Takes at most `limit` bytes from memory,
+    /// unless the first entry alone is larger.
     pub(crate) fn plan(&self, start: u64, end: u64, limit: usize) -> ReadPlan {
         let start = start.max(self.first);
         let end = end.min(self.last.map_or(0, |id| id.index + 1)).max(start);

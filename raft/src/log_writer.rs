@@ -1,4 +1,4 @@
-//! Group commit: one task takes whatever writes have queued up and makes them durable in one transaction.
+//! Group commit: one task takes all queued writes and makes them durable in one transaction.
 
 use holdfast_env::Env;
 use openraft::storage::IOFlushed;
@@ -11,13 +11,14 @@ use crate::log_tail::Tail;
 use crate::type_config::TypeConfig;
 use holdfast_types::Fault;
 
-/// How many writes may queue up before appending waits. A write is at most one batch of openraft's.
+/// The number of queued writes at which appends block. A write is at most one openraft batch.
 const QUEUE_LENGTH: usize = 1024;
 
-/// How many bytes one transaction takes, so that a heartbeat's write does not wait behind an endless one.
+/// The size limit of a transaction in bytes, so that a heartbeat's write does not wait behind an
+/// unbounded one.
 const GROUP_BYTES: usize = 8 * 1024 * 1024;
 
-/// Who learns that a write is durable.
+/// The receiver of the notification that a write is durable.
 enum Waiter {
     Nobody,
     Append(IOFlushed<TypeConfig>),
@@ -37,7 +38,7 @@ enum Job {
 #[derive(Debug, Clone)]
 pub(crate) struct LogWriter {
     jobs: mpsc::Sender<Job>,
-    /// Why writing has ended, once it has.
+    /// The error that stopped all writing, if any.
     failure: Arc<OnceLock<Fault>>,
 }
 
@@ -57,12 +58,12 @@ impl LogWriter {
         Self { jobs, failure }
     }
 
-    /// Why nothing can be written any more, if so.
+    /// Returns the error that stopped all writing, if any.
     pub(crate) fn failure(&self) -> Option<&Fault> {
         self.failure.get()
     }
 
-    /// Queues a write that nobody waits for.
+    /// Queues a write without waiting for it to be durable.
     pub(crate) async fn queue(&self, write: LogWrite) -> io::Result<()> {
         self.send(write, 0, Waiter::Nobody).await
     }
@@ -78,18 +79,19 @@ impl LogWriter {
             .await
     }
 
-    /// Writes, and waits until it is durable. Dropping the future abandons the answer, not the write.
+    /// Queues a write and waits until it is durable. Dropping the future does not cancel the write.
     pub(crate) async fn write(&self, write: LogWrite) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.send(write, 0, Waiter::Caller(sender)).await?;
         receiver.await.map_err(|_| closed())?
     }
 
-    /// Makes everything queued durable and lets the file go.
+    /// Makes all queued writes durable and closes the file.
     pub(crate) async fn close(&self) {
         let (sender, receiver) = oneshot::channel();
         if self.jobs.send(Job::Close(sender)).await.is_ok() {
-            // The task ends without an answer only when the runtime shuts down, and the file goes with it.
+            // The task ends without replying only if the runtime shuts down, which also closes the
+            // file.
             let _ = receiver.await;
         }
     }
@@ -123,8 +125,8 @@ struct Task {
     tail: Arc<Mutex<Tail>>,
     env: Env,
     failure: Arc<OnceLock<Fault>>,
-    /// A committed mark that is only worth a transaction together with something else: without it, a restart applies a few
-    /// entries less, until the leader says how far the cluster has committed.
+    /// A committed mark that is written only together with other writes. If it is lost, a restart
+    /// applies a few entries fewer until the leader sends its commit index.
     unwritten_commit: Option<LogWrite>,
 }
 
@@ -149,7 +151,7 @@ impl Task {
             if let Some(closed) = close {
                 let engine = Arc::clone(&self.engine);
                 self.env.blocking(move || engine.close()).await;
-                // Whoever asked may have given up waiting.
+                // The caller may have stopped waiting.
                 let _ = closed.send(());
                 return;
             }
@@ -194,7 +196,8 @@ impl Task {
                     let fault = storage_fault(self.engine.path(), &error);
                     tracing::error!(code = fault.code.as_str(), "{fault}");
                     let answer = (error.kind(), fault.message.clone());
-                    // Only this task sets it, and only once: a later group does not come here.
+                    // Only this task sets the failure, and only once: later groups do not reach
+                    // this branch.
                     let _ = self.failure.set(fault);
                     answer
                 })
@@ -215,7 +218,7 @@ impl Task {
                 Waiter::Nobody => {}
                 Waiter::Append(flushed) => flushed.io_completed(answer),
                 Waiter::Caller(caller) => {
-                    // The caller may have given up waiting.
+                    // The caller may have stopped waiting.
                     let _ = caller.send(answer);
                 }
             }

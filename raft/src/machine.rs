@@ -1,4 +1,4 @@
-//! The state machine that raft replicates, and how it is shared between raft, readers and snapshots.
+//! The replicated state machine, and how Raft, readers and snapshots share it.
 
 use bytes::Bytes;
 use holdfast_ledger::LogPosition;
@@ -12,36 +12,38 @@ use openraft::{BasicNode, EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What raft replicates: a pure state machine. The same commands in the same order give the same state, outcomes and digest
-/// on every node. Clones are cheap: a snapshot is encoded from one while commands go on being applied.
+/// A pure state machine that Raft replicates. The same commands in the same order must give the
+/// same state, outcomes and digest on every node. Clones must be cheap, because a snapshot is
+/// encoded from one while commands are applied.
 pub trait StateMachine: Clone + Send + Sync + 'static {
     /// A change.
     type Command: Send + 'static;
-    /// What became of a change.
+    /// The result of a change.
     type Outcome: Send + 'static;
 
-    /// The state before the first command.
+    /// Returns the state before the first command.
     fn empty() -> Self;
 
-    /// Applies one command. Refusals are outcomes; it cannot fail. Entry 0 founds the cluster and holds no command.
+    /// Applies one command. This cannot fail: a refusal is an outcome. Entry 0 initialises the
+    /// cluster and holds no command.
     fn apply(&mut self, position: LogPosition, command: &Self::Command) -> Self::Outcome;
 
-    /// Moves on over an entry that holds no command.
+    /// Advances past an entry that holds no command.
     fn advance(&mut self, position: LogPosition);
 
-    /// A command as versioned bytes.
+    /// Encodes a command as versioned bytes.
     fn encode_command(command: &Self::Command) -> Vec<u8>;
 
-    /// Reads a command back.
+    /// Decodes a command.
     ///
     /// # Errors
-    /// The bytes are not a command of a version that is known.
+    /// The bytes are not a command of a known version.
     fn decode_command(bytes: &[u8]) -> Result<Self::Command, Fault>;
 
-    /// An outcome as bytes, for the node that forwarded the command.
+    /// Encodes an outcome, for the node that forwarded the command.
     fn encode_outcome(outcome: &Self::Outcome) -> Vec<u8>;
 
-    /// Reads an outcome back.
+    /// Decodes an outcome.
     ///
     /// # Errors
     /// The bytes are not an outcome.
@@ -53,25 +55,26 @@ pub trait StateMachine: Clone + Send + Sync + 'static {
     /// The state cannot be encoded.
     fn write_snapshot(&self, output: &mut Vec<u8>) -> io::Result<()>;
 
-    /// Reads a whole state back.
+    /// Decodes a whole state.
     ///
     /// # Errors
     /// The bytes are damaged or of an unknown version.
     fn read_snapshot(bytes: &[u8]) -> Result<Self, Fault>;
 
-    /// A digest that is equal on two nodes that applied the same commands, and cheap: it is asked for often.
+    /// Returns a digest that is equal on nodes that applied the same commands. It is called often,
+    /// so it must be cheap.
     fn digest(&self) -> Digest;
 }
 
-/// Sees every command right after it was applied: where it stands in the log, what became of it, and the state that it led to. It is called
-/// under the lock of the state, so it must be quick and must not read it by another way.
+/// A callback that runs after each command, with its log position, its outcome and the new state.
+/// It runs under the state's lock, so it must be fast and must not read the state in any other way.
 pub type Observer<S> = Arc<
     dyn Fn(LogPosition, &<S as StateMachine>::Command, &<S as StateMachine>::Outcome, &S)
         + Send
         + Sync,
 >;
 
-/// A state with the position up to which it was applied and the members as of there: they only change together.
+/// A state with its applied position and membership, which always change together.
 #[derive(Debug)]
 pub(crate) struct AppliedState<S> {
     pub(crate) header: SnapshotHeader,
@@ -88,7 +91,7 @@ impl<S> AppliedState<S> {
     }
 }
 
-/// The one copy of the state in a process. Raft writes it, everybody else reads.
+/// The process's single copy of the state. Only Raft writes it.
 pub(crate) struct SharedMachine<S: StateMachine> {
     applied: RwLock<AppliedState<S>>,
     observer: Option<Observer<S>>,
@@ -111,30 +114,31 @@ impl<S: StateMachine> SharedMachine<S> {
         }
     }
 
-    /// Reads under the lock. If applying panicked, raft has stopped for good, and this shows the state as it was left.
+    /// Reads the state under its lock. After a panic in `apply`, Raft has stopped and this shows
+    /// the state as it was left.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&AppliedState<S>) -> T) -> T {
         read(&self.applied.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-/// Encodes a state that no longer changes.
+/// Encodes a frozen copy of the state.
 pub(crate) type Encoder = Arc<dyn Fn(&mut Vec<u8>) -> io::Result<()> + Send + Sync>;
 
-/// What the storage side needs of the state machine, without its types.
+/// The type-erased state machine, for the storage layer.
 pub(crate) trait Machine: Debug + Send + Sync {
-    /// Applies one entry; gives the encoded outcome if it holds a command.
+    /// Applies one entry. Returns the encoded outcome if the entry holds a command.
     fn apply(&self, entry: Entry) -> Result<Bytes, Fault>;
-    /// Whether the bytes are a command.
+    /// Checks that the bytes are a valid command.
     fn check(&self, command: &[u8]) -> Result<(), Fault>;
-    /// Where the state is applied to, and how to encode this very state later.
+    /// Returns the current header, and an encoder for the current state.
     fn snapshot(&self) -> (SnapshotHeader, Encoder);
-    /// Repositions the state.
+    /// Replaces the state with a snapshot.
     fn install(&self, header: SnapshotHeader, state: &[u8]) -> Result<(), Fault>;
-    /// Where the state is applied to.
+    /// Returns the applied position and membership.
     fn header(&self) -> SnapshotHeader;
-    /// Whether a node was a member once and is not any more.
+    /// Returns whether a node is a former member.
     fn is_retired(&self, node: u64) -> bool;
-    /// Where the state is applied to, with its digest.
+    /// Returns the applied position and the state's digest.
     fn digest(&self) -> (LogPosition, Digest);
 }
 
@@ -195,17 +199,17 @@ impl<S: StateMachine> Machine for SharedMachine<S> {
     }
 }
 
-/// What a snapshot says besides the state.
+/// A snapshot's metadata.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SnapshotHeader {
     pub(crate) last: Option<LogId>,
     pub(crate) membership: StoredMembership,
-    /// Nodes that were members once and are not any more. Their ids are not given out again.
+    /// The former members, whose ids are never reused.
     pub(crate) retired: BTreeSet<u64>,
 }
 
 impl SnapshotHeader {
-    /// Takes a new set of members.
+    /// Sets the membership, and retires the nodes that left.
     pub(crate) fn change_members(&mut self, id: LogId, members: Membership<u64, BasicNode>) {
         let left = self
             .membership

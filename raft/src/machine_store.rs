@@ -1,4 +1,5 @@
-//! The state machine as openraft sees it: kept in memory, rebuilt from the snapshot and the log behind it.
+//! openraft's state machine storage. The state is kept in memory, and rebuilt from the snapshot and
+//! the later log entries.
 
 use futures::{Stream, TryStreamExt};
 use holdfast_env::Env;

@@ -15,7 +15,8 @@ use crate::identity::JoinMode;
 use crate::type_config::TypeConfig;
 use crate::wire::{ForwardReply, ForwardRequest, MemberChange};
 
-/// How often a new node is asked whether it has caught up. It learns that from the leader's heartbeats.
+/// The interval for polling whether a new node has caught up, which it learns from the leader's
+/// heartbeats.
 const CAUGHT_UP_ASKED_EVERY: Duration = Duration::from_millis(50);
 
 /// One coordinator of the cluster.
@@ -23,14 +24,14 @@ const CAUGHT_UP_ASKED_EVERY: Duration = Duration::from_millis(50);
 pub struct Member {
     /// Its id.
     pub node: NodeId,
-    /// Where the others reach it.
+    /// Its advertised address.
     pub address: String,
     /// Whether it has a vote. A node that is being added has none until it has caught up.
     pub is_voter: bool,
 }
 
 impl Core {
-    /// The members as of the last entry that changed them, committed or not.
+    /// Returns the members as of the last membership entry, committed or not.
     pub(crate) fn members(&self) -> Vec<Member> {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
@@ -47,7 +48,7 @@ impl Core {
         members
     }
 
-    /// Founds a cluster with these members, of which this node is one.
+    /// Initialises a cluster with these members, which must include this node.
     pub(crate) fn found(
         &self,
         cluster: ClusterId,
@@ -80,7 +81,8 @@ impl Core {
                 .map(|(node, address)| (node.0, BasicNode::new(address)))
                 .collect();
             match self.raft.initialize(members).await {
-                // Lost a race against another call, or against a leader that found this node meanwhile.
+                // `NotAllowed` means a lost race against another call, or against a leader that
+                // contacted this node meanwhile.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
                 Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
                     Err(Fault::new(ErrorCode::InvalidArgument, error.to_string()))
@@ -90,7 +92,7 @@ impl Core {
         })
     }
 
-    /// Changes the members, here or at the leader. Repeating a change that was made changes nothing.
+    /// Changes the membership, locally or through the leader. Idempotent.
     pub(crate) fn change(
         self: &Arc<Self>,
         change: MemberChange,
@@ -102,7 +104,8 @@ impl Core {
                     Some(leader) => self.ask(leader, ForwardRequest::Change(change)).await,
                 }
             };
-            // A little more than the leader gives itself, so that its answer is the one that is heard.
+            // Wait slightly longer than the leader's own timeout, so that the caller gets the
+            // leader's error.
             let timeout = self.config.membership_timeout + self.config.request_timeout;
             match tokio::time::timeout(timeout, asked).await {
                 Ok(answer) => answer,
@@ -111,7 +114,7 @@ impl Core {
         })
     }
 
-    /// Hands leadership over, here or at the leader.
+    /// Transfers leadership, locally or through the leader.
     pub(crate) fn transfer(&self, to: NodeId) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
             let asked = async {
@@ -136,8 +139,9 @@ impl Core {
         }
     }
 
-    /// Changes the members from this node, which must be the leader. It goes on to its end whoever waits: a change that
-    /// stopped halfway would leave both the old and the new majority needed.
+    /// Changes the membership on this node, which must be the leader. The change continues even if
+    /// the caller stops waiting, because a half-finished one would require both the old and the new
+    /// majority.
     pub(crate) async fn change_as_leader(
         self: &Arc<Self>,
         change: MemberChange,
@@ -169,7 +173,7 @@ impl Core {
             .len()
             > 1
         {
-            // A leader died between the two steps of a change: the second is still pending.
+            // A leader died between the two steps of a change, so complete the second.
             self.apply_change(ChangeMembers::AddVoterIds(BTreeSet::new()))
                 .await?;
         }
@@ -222,8 +226,8 @@ impl Core {
         }
     }
 
-    /// Refuses to remove a voter if those that are left and vote at present would be no majority: the change could then not be committed, nor
-    /// anything after it.
+    /// Refuses to remove a voter if the remaining active voters would not be a majority. Neither
+    /// the change nor anything after it could be committed.
     async fn check_majority_without(&self, node: u64) -> Result<(), Fault> {
         let members = self.members();
         let (gone, left): (Vec<Member>, Vec<Member>) = members
@@ -249,7 +253,8 @@ impl Core {
         Ok(())
     }
 
-    /// Whether a voter answers, and would vote. One that has just been started is given some time.
+    /// Returns whether a voter responds and would vote. Allows some time for one that has just
+    /// started.
     async fn votes(&self, member: Member) -> (Member, bool) {
         if member.node == self.config.node {
             return (member, true);
@@ -260,7 +265,7 @@ impl Core {
         (member, votes)
     }
 
-    /// Makes a node receive the log without a vote, and waits until it has caught up.
+    /// Adds a node as a learner, and waits until it has caught up.
     async fn add_learner(&self, node: u64, address: &str) -> Result<(), Fault> {
         let members: BTreeMap<u64, Member> = self
             .members()
@@ -313,8 +318,11 @@ impl Core {
         self.wait_until_it_would_vote(node, address).await
     }
 
-    /// A node that has just caught up does not know that yet, and a voter that does not vote counts as a failed one: with the leader
-    /// lost at that moment, a cluster of three would have no majority for ever. The caller has a deadline.
+    /// Waits until a node would vote. The caller must set a deadline.
+    ///
+    /// A node that has just caught up does not know it yet, and a voter that does not vote counts
+    /// as failed. If the leader were lost at that moment, a cluster of three would never regain a
+    /// majority.
     async fn wait_until_it_would_vote(&self, node: u64, address: &str) -> Result<(), Fault> {
         let timeout = self.config.request_timeout;
         loop {
@@ -385,7 +393,7 @@ impl Core {
         }
     }
 
-    /// Hands leadership over from this node, which must be the leader, and waits until it has.
+    /// Transfers leadership from this node, which must be the leader, and waits for the transfer.
     pub(crate) async fn transfer_as_leader(&self, to: u64) -> Result<(), Fault> {
         if !self
             .members()

@@ -1,7 +1,8 @@
-//! A node without a vote asks the others whether it is still a member.
+//! A node without a vote polls the others to learn whether it is still a member.
 //!
-//! A voter that was removed behind its back asks for votes and is told. One without a vote never asks for any: a learner that was removed while it
-//! was cut off, or a node that was removed and started again, which finds its removal in its log and not that it was committed.
+//! A voter learns of its removal when it requests votes, but a non-voter never requests any. This
+//! affects a learner that was removed while partitioned. It also affects a removed node that
+//! restarts, and finds its removal in its log without knowing that it was committed.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::peers::CallError;
 use crate::wire::ForwardRequest;
 use holdfast_types::{ErrorCode, NodeId};
 
-/// Starts to ask, until the node stops or knows that it was removed.
+/// Starts polling, until the node stops or learns that it was removed.
 pub(crate) fn start(core: Arc<Core>) {
     drop(tokio::spawn(async move {
         let mut stop = core.stop.subscribe();

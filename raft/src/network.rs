@@ -1,4 +1,4 @@
-//! How openraft talks to the other nodes.
+//! openraft's network layer.
 
 use futures::future::{Either, select};
 use holdfast_env::Env;
@@ -30,22 +30,22 @@ use crate::wire::{self, SnapshotAnnouncement, WIRE_VERSION};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
-/// How many chunks of a snapshot are read ahead of the network.
+/// The number of snapshot chunks that are read ahead of the network.
 const CHUNKS_AHEAD: usize = 2;
 
 const _: () = assert!(SNAPSHOT_CHUNK_SIZE <= crate::config::MAX_RAFT_MESSAGE);
 
-/// Makes the connections that openraft asks for.
+/// Creates connections for openraft.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     pub(crate) env: Env,
     pub(crate) peers: Arc<Peers>,
-    /// How long an append with entries may take. openraft's own deadline is that of a heartbeat, and too short for a large
-    /// batch and its fsync.
+    /// The timeout for an append with entries. openraft's own deadline is that of a heartbeat,
+    /// which is too short for a large batch and its fsync.
     pub(crate) append_timeout: Duration,
-    /// How long one chunk of a snapshot, or installing it, may take.
+    /// The timeout for one snapshot chunk, and for installing the snapshot.
     pub(crate) chunk_timeout: Duration,
-    /// Set when another node says that this one is no member any more.
+    /// Set when another node reports that this one is no longer a member.
     pub(crate) peer_report: watch::Sender<Participation>,
 }
 
@@ -77,14 +77,15 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// The way to one node.
+/// The connection to one node.
 #[derive(Debug)]
 pub(crate) struct PeerNetwork {
     network: Network,
     target: u64,
     address: String,
     kind: ChannelKind,
-    /// Whether it was told that the node belongs to another cluster: every heartbeat is refused anew.
+    /// Whether the refusal by a node of another cluster was already logged. Every heartbeat is
+    /// refused again.
     is_refused: AtomicBool,
 }
 
@@ -131,7 +132,7 @@ impl PeerNetwork {
         }
     }
 
-    /// Only asking for a vote is answered with `NotFound`, and only to a node that is known to have been removed.
+    /// Marks this node as removed. Only vote requests from a removed node get `NotFound`.
     fn removed(&self, fault: &Fault) {
         if self
             .network
@@ -215,7 +216,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Streams a snapshot. Each chunk has a deadline, and so has installing it.
+    /// Streams a snapshot. Each chunk and the installation have a deadline.
     async fn send_snapshot(
         &self,
         vote: Vote,
@@ -251,7 +252,7 @@ impl PeerNetwork {
         let call = client.install_snapshot(Request::new(ReceiverStream::new(queue)));
         let feed = self.feed(chunks, first, snapshot.snapshot);
         let mut call = pin!(call);
-        // The other side may answer early: it refuses, or has a newer snapshot.
+        // The receiver may respond early, if it refuses or has a newer snapshot.
         let answer = match select(call.as_mut(), pin!(feed)).await {
             Either::Left((answer, _)) => Ok(answer),
             Either::Right((Ok(()), _)) => tokio::time::timeout(timeout, call).await,
@@ -281,7 +282,7 @@ impl PeerNetwork {
             let last = next.last;
             match tokio::time::timeout(timeout, chunks.send(next)).await {
                 Ok(Ok(())) => {}
-                // The call has ended; its answer says why.
+                // The call has ended, and its response gives the reason.
                 Ok(Err(_)) => return std::future::pending().await,
                 Err(_) => return Err(self.stalled("a chunk of a snapshot")),
             }

@@ -1,9 +1,11 @@
-//! Which leader a node follows that may have lost its disk.
+//! Decides which leader a node follows if it may have lost its disk.
 //!
-//! A leader that was deposed while it was cut off does not know it. If a voter that has forgotten the new leader took entries from it, the two would be a
-//! majority, and commit what the others never hear of. So a node that has yet to catch up takes nothing from a leader before that one has been
-//! confirmed by a majority in which this node does not count, since it takes nothing. And it asks for that only when every election is over in which a
-//! vote that it gave before could still count.
+//! A leader that was deposed while partitioned does not know it. If a voter that has forgotten the
+//! new leader accepted its entries, the two would form a majority and commit entries that the
+//! others never see. A node that has yet to catch up therefore accepts nothing from a leader until
+//! a majority has confirmed that leader. The node itself is not part of that majority, because it
+//! accepts nothing. It asks for the confirmation only after every election in which its earlier
+//! vote could count has ended.
 
 use holdfast_types::{ErrorCode, Fault, NodeId};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,13 +18,13 @@ use crate::wire::{ForwardReply, ForwardRequest};
 /// The leader that a newcomer follows.
 #[derive(Debug, Default)]
 pub(crate) struct ConfirmedLeader {
-    /// Its vote, and up to where this node has to catch up with it.
+    /// The leader's vote, and the index that this node must reach.
     confirmed: Mutex<Option<(Vote, u64)>>,
     is_asking: AtomicBool,
 }
 
 impl ConfirmedLeader {
-    /// Up to where this node has to catch up, if the leader of this vote was confirmed.
+    /// Returns the index that this node must reach, if the leader with this vote is confirmed.
     fn target(&self, vote: &Vote) -> Option<u64> {
         let confirmed = self
             .confirmed
@@ -44,10 +46,11 @@ impl ConfirmedLeader {
 }
 
 impl Core {
-    /// Decides whether a leader's message is taken, and settles this node once it has caught up. `address` is the sender's.
+    /// Decides whether to accept a leader's message, and lets this node vote once it has caught up.
+    /// `address` is the sender's.
     ///
     /// # Errors
-    /// `Unavailable` while the leader is not confirmed: it repeats the message.
+    /// `Unavailable` while the leader is not confirmed. The leader then retries.
     pub(crate) async fn follow(
         self: &Arc<Self>,
         vote: &Vote,
@@ -60,8 +63,8 @@ impl Core {
         }
         let target = match self.leader.target(vote) {
             Some(target) => target,
-            // A leader of an earlier version does not say where it is, and cannot be asked. What it commits in its own term shows that everything
-            // before it is committed.
+            // A leader of an earlier version sends no address, so it cannot be asked. A commit in
+            // its own term proves that all earlier entries are committed.
             None if address.is_empty() => {
                 let own = committed.filter(|id| id.leader_id.term == vote.leader_id.term);
                 let Some(own) = own else { return Ok(()) };
@@ -77,7 +80,8 @@ impl Core {
         Ok(())
     }
 
-    /// Asks a leader in the background, for its messages do not wait for that. Gives what they are answered with meanwhile.
+    /// Asks the leader for confirmation in the background, because its messages cannot wait.
+    /// Returns the error to reply with meanwhile.
     fn ask_for_confirmation(self: &Arc<Self>, vote: Vote, from: NodeId, address: &str) -> Fault {
         let elections_end = self.config.election_max;
         let is_early = self.env.clock.monotonic().saturating_sub(self.started) < elections_end;
@@ -106,14 +110,14 @@ impl Core {
         )
     }
 
-    /// Confirms for a newcomer that this node leads, and gives up to where it has to catch up.
+    /// Confirms to a newcomer that this node leads, and returns the index that it must reach.
     pub(crate) async fn confirm_as_leader(&self, newcomer: u64) -> Result<u64, Fault> {
         let metrics = self.metrics();
         let own = self.config.node.0;
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         let is_pair = voters.len() == 2 && voters.contains(&newcomer) && voters.contains(&own);
         if is_pair && self.leadership.borrow().is_self {
-            // Nobody becomes leader of two without the vote of both: it is this one or none.
+            // In a cluster of two, a leader needs both votes, so there can be no other leader.
             return Ok(metrics.last_applied.map_or(0, |id| id.index));
         }
         self.read_index_as_leader().await

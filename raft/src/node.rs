@@ -1,4 +1,4 @@
-//! The handle that the rest of the coordinator holds.
+//! The handle through which the coordinator uses Raft.
 
 use bytes::Bytes;
 use holdfast_env::Env;
@@ -22,13 +22,15 @@ use crate::start;
 use crate::status::{NodeReport, RaftStatus};
 use crate::wire::MemberChange;
 
-/// One node of the replicated state machine. Cheap to clone; every clone is the same node.
+/// One node of the replicated state machine. Clones are cheap and refer to the same node.
 ///
-/// Effects are not streamed. The leader looks at what the state says is still pending
-/// (`Ledger::pending_effects`, through [`Node::read`]) whenever [`Node::applied`] moves and when it becomes the leader:
-/// nothing is lost when leadership moves or a watcher is slow.
+/// Effects are not streamed. The leader reads the pending effects from the state
+/// (`Ledger::pending_effects`, through [`Node::read`]) when it becomes the leader and whenever
+/// [`Node::applied`] advances. Nothing is therefore lost when leadership moves or a watcher is
+/// slow.
 ///
-/// A node runs until [`Node::shutdown`] or until the runtime ends; dropping the handles does not stop it.
+/// A node runs until [`Node::shutdown`] or until the runtime ends. Dropping the handles does not
+/// stop it.
 pub struct Node<S: StateMachine> {
     core: Arc<Core>,
     machine: Arc<SharedMachine<S>>,
@@ -52,18 +54,19 @@ impl<S: StateMachine> fmt::Debug for Node<S> {
 }
 
 impl<S: StateMachine> Node<S> {
-    /// Opens the data directory, rebuilds the state from its snapshot and log, and takes part in the cluster it belongs to.
-    /// A new node waits to be initialized or to be added. Call it inside a tokio runtime, and mount [`Node::service`] at
-    /// the advertised address.
+    /// Opens the data directory, rebuilds the state from its snapshot and log, and rejoins the
+    /// node's cluster. A new node waits to be initialised or added. Call this inside a tokio
+    /// runtime, and mount [`Node::service`] at the advertised address.
     ///
     /// # Errors
-    /// `WrongCluster` if the directory belongs to another node or cluster; `Corrupted` names the file and record that is
-    /// damaged; `FailedPrecondition` if another process uses the directory; `InvalidArgument` for unusable timing.
+    /// `WrongCluster` if the directory belongs to another node or cluster. `Corrupted`, naming the
+    /// damaged file and record. `FailedPrecondition` if another process uses the directory.
+    /// `InvalidArgument` for unusable timing.
     pub async fn start(config: RaftConfig, env: Env) -> Result<Self, Fault> {
         Self::start_observed(config, env, None).await
     }
 
-    /// The same, with somebody who sees every command that this node applies.
+    /// Starts a node with an observer, which sees every command that the node applies.
     ///
     /// # Errors
     /// As [`Node::start`].
@@ -78,12 +81,12 @@ impl<S: StateMachine> Node<S> {
         Ok(Self { core, machine })
     }
 
-    /// Founds a cluster with these members, on one of them and once. The others need only be running. Repeating it with the
-    /// same id changes nothing.
+    /// Initialises a cluster with these members. Call it once, on one of them; the others only need
+    /// to be running. Repeating it with the same id changes nothing.
     ///
     /// # Errors
-    /// `WrongCluster` if this node belongs to another cluster; `InvalidArgument` if this node is not among the members or
-    /// is there with another address.
+    /// `WrongCluster` if this node belongs to another cluster. `InvalidArgument` if this node is
+    /// not among the members, or is listed with another address.
     pub async fn initialize(
         &self,
         cluster: ClusterId,
@@ -92,42 +95,44 @@ impl<S: StateMachine> Node<S> {
         self.core.found(cluster, members).await
     }
 
-    /// Stops taking part and lets the data directory go. A leader hands leadership over first, if that is quick.
+    /// Stops the node and releases the data directory. A leader first transfers leadership, if that
+    /// is quick.
     pub async fn shutdown(&self) {
         start::shutdown(&self.core).await;
     }
 
-    /// The gRPC service for the other coordinators.
+    /// Returns the gRPC service for the other coordinators.
     #[must_use]
     pub fn service(&self) -> RaftServer {
         RaftService::server(Arc::clone(&self.core))
     }
 
-    /// This node's id.
+    /// Returns this node's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.core.config.node
     }
 
-    /// The cluster that this node belongs to, once it does.
+    /// Returns this node's cluster, once it has one.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.core.identity.cluster()
     }
 
-    /// Replicates one command and gives its outcome. Works on any node; waits for a leader, up to the request timeout.
-    /// Commands that are proposed at the same time share fsyncs and messages.
+    /// Replicates one command and returns its outcome. Works on any node, and waits for a leader up
+    /// to the request timeout. Concurrent proposals share fsyncs and messages.
     ///
     /// # Errors
     /// `NoLeader`, `StorageFull`, `ResourceExhausted`: the command was not and will not be applied.
-    /// `Unknown`: it was handed over, and may or may not be applied, now or later.
+    /// `Unknown`: it was sent, and may or may not be applied, now or later.
     pub async fn propose(&self, command: &S::Command) -> Result<S::Outcome, Fault> {
         let mut outcomes = self.propose_batch([command]).await;
         outcomes.pop().unwrap_or_else(|| Err(self.core.stopped()))
     }
 
-    /// Replicates commands in order; one result for each. They are one write and one message, so far as the bounds on
-    /// messages allow, but not one step: other commands may come between, and a leader's death may cut them short.
+    /// Replicates commands in order, and returns one result for each. They share one write and one
+    /// message where the size limits allow. They are not atomic: other commands may interleave, and
+    /// the loss of the leader may drop the later ones.
     pub async fn propose_batch<'a>(
         &self,
         commands: impl IntoIterator<Item = &'a S::Command>,
@@ -157,12 +162,14 @@ impl<S: StateMachine> Node<S> {
             .collect()
     }
 
-    /// Reads this node's own state, which may lag behind. Keep it short: nothing is applied meanwhile.
+    /// Reads this node's local state, which may lag. Keep `read` short, because nothing is applied
+    /// meanwhile.
     pub fn read<T>(&self, read: impl FnOnce(&S) -> T) -> T {
         self.machine.read(|applied| read(&applied.machine))
     }
 
-    /// Reads a state that shows everything that was acknowledged, anywhere, before this call. Works on any node.
+    /// Reads a state that reflects everything acknowledged on any node before this call. Works on
+    /// any node.
     ///
     /// # Errors
     /// `NoLeader` or `DeadlineExceeded` after the request timeout.
@@ -187,26 +194,26 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
-    /// Who leads, as far as this node knows.
+    /// Watches this node's view of the leadership.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.core.leadership.clone()
     }
 
-    /// Whether this node takes part. When it does not any more, the process should end.
+    /// Watches whether this node participates. When it no longer does, the process should exit.
     #[must_use]
     pub fn participation(&self) -> watch::Receiver<Participation> {
         self.core.participation.clone()
     }
 
-    /// Index of the last applied entry. The state is at least as new as what is seen here.
+    /// Watches the index of the last applied entry. The state is at least that new.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.core.applied.clone()
     }
 
-    /// Whether this node leads and a majority has confirmed that within `age`: then nobody else has led for as long. A
-    /// leader renews leases only while this is so.
+    /// Returns whether this node leads and a majority has confirmed that within `age`, so that no
+    /// other node has led in that time. A leader renews leases only while this holds.
     #[must_use]
     pub fn quorum_acked_within(&self, age: Duration) -> bool {
         if !self.core.leadership.borrow().is_self {
@@ -214,7 +221,7 @@ impl<S: StateMachine> Node<S> {
         }
         let metrics = self.core.raft.metrics();
         let metrics = metrics.borrow_watched();
-        // A leader that is the only voter is its own majority; openraft notes no acknowledgements of it.
+        // A sole voter is its own majority, and openraft records no acknowledgements for it.
         let membership = metrics.membership_config.membership();
         if membership.voter_ids().all(|voter| voter == metrics.id) {
             return true;
@@ -224,12 +231,13 @@ impl<S: StateMachine> Node<S> {
             .is_some_and(|acked| acked.elapsed() <= age)
     }
 
-    /// Adds a coordinator: it must be running, with an empty data directory and an id that was never used. It gets a vote
-    /// when it has caught up. Works on any node, while commands flow; repeating it changes nothing.
+    /// Adds a coordinator, which must be running with an empty data directory and an unused id. It
+    /// becomes a voter once it has caught up. Idempotent. Works on any node, without blocking
+    /// commands.
     ///
     /// # Errors
-    /// `AlreadyExists` if the id or the address is taken; `DeadlineExceeded` if it does not catch up, in which case it
-    /// receives the log without a vote until this is repeated or it is removed.
+    /// `AlreadyExists` if the id or the address is taken. `DeadlineExceeded` if it does not catch
+    /// up; it then stays a learner until this is repeated or it is removed.
     pub async fn add_member(&self, node: NodeId, address: &str) -> Result<(), Fault> {
         let address = address.to_owned();
         self.core
@@ -240,24 +248,27 @@ impl<S: StateMachine> Node<S> {
             .await
     }
 
-    /// Removes a coordinator, running or not. Repeating it changes nothing.
+    /// Removes a coordinator, running or not. Idempotent.
     ///
     /// # Errors
-    /// `NotFound` if it never was a member; `FailedPrecondition` for the last one, and if those that are left and answer would be no majority.
+    /// `NotFound` if it was never a member. `FailedPrecondition` if it is the last one, or the
+    /// remaining reachable ones would not be a majority.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), Fault> {
         self.core
             .change(MemberChange::Remove { node: node.0 })
             .await
     }
 
-    /// The same, also if no majority would be left: nothing is committed then until enough of the others are back.
+    /// Removes a coordinator even if no majority would remain. Nothing is then committed until
+    /// enough of the others return.
     ///
     /// # Errors
-    /// `NotFound` if it never was a member; `FailedPrecondition` for the last one.
+    /// `NotFound` if it was never a member. `FailedPrecondition` if it is the last one.
     pub async fn force_remove_member(&self, node: NodeId) -> Result<(), Fault> {
         let change = MemberChange::ForceRemove { node: node.0 };
         match self.core.change(change).await {
-            // A leader of an earlier release cannot read this, and removes whom it is told to.
+            // A leader of an earlier release cannot decode this request, but its normal removal has
+            // no majority check.
             Err(fault) if fault.code == ErrorCode::InvalidArgument => {
                 self.remove_member(node).await
             }
@@ -265,7 +276,7 @@ impl<S: StateMachine> Node<S> {
         }
     }
 
-    /// Puts a new coordinator in the place of another in one step: the new one catches up first.
+    /// Replaces a coordinator with a new one in one step, after the new one has caught up.
     ///
     /// # Errors
     /// As [`Node::add_member`] and [`Node::remove_member`].
@@ -285,7 +296,7 @@ impl<S: StateMachine> Node<S> {
             .await
     }
 
-    /// The members, by id.
+    /// Returns the members, sorted by id.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         self.core.members()
@@ -296,43 +307,47 @@ impl<S: StateMachine> Node<S> {
         self.core.key_file.send_replace(Some((revision, keys)));
     }
 
-    /// Asks another coordinator how it is. Neither of the two has more to do where the state is larger.
+    /// Fetches another coordinator's status report. The cost on both sides is independent of the
+    /// size of the state.
     ///
     /// # Errors
-    /// It does not answer within this time, or belongs to another cluster.
+    /// It does not respond within the timeout, or belongs to another cluster.
     pub async fn report_of(&self, member: &Member, timeout: Duration) -> Result<NodeReport, Fault> {
         self.core.report_of(member, timeout).await
     }
 
-    /// Since when this node accepts no new work, if it leads, its disk is nearly full, and no other node can lead.
+    /// Returns when this node began to refuse new work, if it is a leader with a nearly full disk
+    /// and no other node can lead.
     #[must_use]
     pub fn cramped_since(&self) -> Option<Timestamp> {
         self.core.room.cramped_since()
     }
 
-    /// Hands leadership to a member with a vote. Works on any node.
+    /// Transfers leadership to a voter. Works on any node.
     ///
     /// # Errors
-    /// `NotFound` if it is none; `Unavailable` if it does not take over.
+    /// `NotFound` if `to` is not a voter, `Unavailable` if it does not take over.
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), Fault> {
         self.core.transfer(to).await
     }
 
-    /// What this node shows of itself.
+    /// Returns this node's status.
     pub async fn status(&self) -> RaftStatus {
         self.core.status().await
     }
 
-    /// Where this node's state is applied to, with its digest: equal places mean equal digests on all nodes.
+    /// Returns the applied position and the state's digest. Nodes at the same position have the
+    /// same digest.
     #[must_use]
     pub fn digest(&self) -> (LogPosition, Digest) {
         self.machine.digest()
     }
 
-    /// Makes a snapshot that covers at least what is applied now, and cuts the log behind it.
+    /// Takes a snapshot that covers at least the currently applied entries, and purges the log
+    /// before it.
     ///
     /// # Errors
-    /// `DeadlineExceeded` after the membership timeout; what this node stopped of, if it has.
+    /// `DeadlineExceeded` after the membership timeout, or the error that stopped this node.
     pub async fn snapshot_now(&self) -> Result<(), Fault> {
         let core = &self.core;
         let (LogPosition { index: wanted, .. }, _) = self.digest();
@@ -340,7 +355,8 @@ impl<S: StateMachine> Node<S> {
         let made = async {
             let mut metrics = core.raft.metrics();
             while !covers(&core.raft, wanted) {
-                // Asked for again after every change: the engine passes over it while an older snapshot is under way.
+                // Trigger again after every change, because the engine ignores the request while an
+                // older snapshot is in progress.
                 let trigger = core.raft.trigger();
                 trigger.snapshot().await.map_err(|f| core.fatal(&f))?;
                 metrics.changed().await.map_err(|_| core.stopped())?;

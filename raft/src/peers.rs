@@ -17,23 +17,25 @@ use crate::config::{MAX_RAFT_MESSAGE, RaftConfig};
 use crate::identity::Identity;
 use crate::wire;
 
-/// Connections of addresses that are no longer used are dropped when there are more than this many.
+/// The number of cached connections at which the cache is cleared, to drop those of unused
+/// addresses.
 const MAX_CHANNELS: usize = 64;
 
-/// Which connection a message takes: neither a large append nor a snapshot may stand in a heartbeat's way.
+/// The connection that a message uses. Separate ones keep large appends and snapshots from delaying
+/// heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ChannelKind {
     /// Heartbeats, votes.
     Control,
     /// Log entries.
     Log,
-    /// What is forwarded to the leader.
+    /// Requests forwarded to the leader.
     Forward,
     /// Snapshots.
     Snapshot,
 }
 
-/// Which call.
+/// The RPC to call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Call {
     Append,
@@ -43,16 +45,16 @@ pub(crate) enum Call {
     Forward,
 }
 
-/// Why a call has no answer.
+/// The reason why a call has no response.
 #[derive(Debug)]
 pub(crate) enum CallError {
-    /// The other side never got it.
+    /// The peer never received it.
     NotSent(Fault),
-    /// The other side refused it, and nothing has happened.
+    /// The peer refused it, without any effect.
     Refused(Fault),
-    /// It was sent, and what became of it is not known.
+    /// It was sent, and its outcome is unknown.
     Lost(Fault),
-    /// The same, because the deadline passed.
+    /// It timed out, and its outcome is unknown.
     TimedOut(Fault),
 }
 
@@ -73,13 +75,14 @@ pub(crate) struct Peers {
     net: Arc<dyn Net>,
     options: ChannelOptions,
     identity: Arc<Identity>,
-    /// Where the others reach this node.
+    /// This node's advertised address.
     address: String,
     channels: Mutex<BTreeMap<(String, ChannelKind), Channel>>,
 }
 
 impl Peers {
-    /// Connections that are given up on when nothing is heard for the shortest time after which a leader is missed.
+    /// Creates the pool. A connection is dropped after it has been silent for the minimum election
+    /// timeout.
     pub(crate) fn new(env: &Env, identity: Arc<Identity>, config: &RaftConfig) -> Self {
         let patience = config.election_min;
         Self {
@@ -102,12 +105,12 @@ impl Peers {
         &self.identity
     }
 
-    /// Where the others reach this node.
+    /// Returns this node's advertised address.
     pub(crate) fn own_address(&self) -> &str {
         &self.address
     }
 
-    /// The cluster in whose name this node speaks.
+    /// Returns this node's cluster, or fails if it has none.
     pub(crate) fn cluster(&self) -> Result<ClusterId, Fault> {
         self.identity.cluster().ok_or_else(|| {
             Fault::new(
@@ -118,7 +121,7 @@ impl Peers {
         })
     }
 
-    /// A client of a node.
+    /// Returns a client for a node.
     pub(crate) fn client(
         &self,
         address: &str,
@@ -191,14 +194,14 @@ impl Peers {
     }
 }
 
-/// What a status says about whether the call was carried out.
+/// Classifies a status by whether the call may have been executed.
 pub(crate) fn call_error(target: u64, address: &str, status: &Status) -> CallError {
     let fault = status_to_fault(status, CallKind::Repeatable)
         .context(format!("node {target} at {address}"));
     if never_connected(status) {
         return CallError::NotSent(fault);
     }
-    // Our own service puts the fault into the details, and only of calls that changed nothing.
+    // Our service puts a fault into the details only for calls that changed nothing.
     if !status.details().is_empty() {
         return CallError::Refused(fault);
     }

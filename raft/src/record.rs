@@ -1,15 +1,15 @@
-//! How a record looks on disk: `version | checksum | body`. The checksum covers the record's key as well, so a record
-//! that was written to, or read from, the wrong place is found out like a damaged one.
+//! The on-disk record format: `version | checksum | body`. The checksum also covers the record's
+//! key, so a misplaced record is detected like a damaged one.
 
 use holdfast_types::Hasher;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
 
-/// The version that is written. Readers know every version that was ever written.
+/// The version in which records are written. Readers support every version that was ever written.
 const RECORD_VERSION: u8 = 1;
 
-/// Bytes of the checksum: a prefix of BLAKE3. Enough against accidents, which is what it is for.
+/// The length of the checksum, a prefix of BLAKE3. It only needs to detect accidental damage.
 const CHECKSUM_LENGTH: usize = 8;
 
 const HEADER_LENGTH: usize = 1 + CHECKSUM_LENGTH;
@@ -24,7 +24,7 @@ pub(crate) fn encode<T: Serialize>(key: &[u8], value: &T) -> io::Result<Vec<u8>>
     Ok(record)
 }
 
-/// Reads the record of a key back. `what` names it in the error.
+/// Decodes the record of a key. `what` names it in errors.
 pub(crate) fn decode<T: DeserializeOwned>(
     key: &[u8],
     record: &[u8],

@@ -1,4 +1,4 @@
-//! What the other coordinators may ask of this one.
+//! The Raft service that the other coordinators call.
 
 use holdfast_proto::v1::raft_transport_server::{RaftTransport, RaftTransportServer};
 use holdfast_proto::{fault_to_status, v1};
@@ -25,31 +25,32 @@ use crate::wire::{self, ForwardReply, ForwardRequest, SnapshotAnnouncement};
 /// The result of a raft call.
 type RaftResponse = Result<Response<v1::RaftMessage>, Status>;
 
-/// The largest snapshot that is taken from another node, in bytes. Far above any real one; it bounds what a broken peer
-/// can fill the disk with.
+/// The maximum size of a received snapshot, in bytes. It is far above any real one, and limits the
+/// disk space that a broken peer can fill.
 const MAX_SNAPSHOT_SIZE: u64 = 4 * 1024 * 1024 * 1024;
 
-/// The gRPC service that coordinators talk raft over. Mount it beside the node's other services.
+/// The gRPC service for Raft messages between coordinators. Mount it beside the node's other
+/// services.
 #[derive(Debug, Clone)]
 pub struct RaftService {
     core: Arc<Core>,
 }
 
-/// [`RaftService`] as a server takes it.
+/// [`RaftService`], wrapped for a tonic server.
 pub type RaftServer = RaftTransportServer<RaftService>;
 
 /// How a node without a cluster treats a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum JoinPolicy {
-    /// It makes it belong to the sender's.
+    /// The node joins the sender's cluster.
     Arrives(JoinMode),
-    /// It is answered, and nothing changes.
+    /// The node responds without joining.
     Answers,
-    /// It is refused.
+    /// The node refuses the message.
     Refuses,
 }
 
-/// Where a message comes from, and whom it is for.
+/// The sender and recipient of a message.
 #[derive(Debug, Clone, Copy)]
 struct Sender<'a> {
     cluster: &'a [u8],
@@ -76,7 +77,7 @@ impl RaftService {
             .max_encoding_message_size(MAX_RAFT_MESSAGE)
     }
 
-    /// Checks where a message comes from and whom it is for, before its payload is looked at.
+    /// Checks a message's sender and recipient, before its payload is used.
     async fn admit(&self, sender: Sender<'_>, policy: JoinPolicy) -> Result<ClusterId, Fault> {
         let cluster = wire::cluster_of(sender.cluster)?;
         let identity = &self.core.identity;
@@ -88,7 +89,8 @@ impl RaftService {
                 self.core.let_stand();
             }
             JoinPolicy::Refuses if identity.cluster().is_none() => {
-                // Nothing was done: a leader that came back without its disk is asked in vain until the others have a new one.
+                // Nothing was done. A leader that restarted without its disk keeps getting requests
+                // until the others elect a new one.
                 return Err(Fault::new(
                     ErrorCode::NoLeader,
                     format!("node {} belongs to no cluster yet", identity.node()),
@@ -99,7 +101,8 @@ impl RaftService {
         Ok(cluster)
     }
 
-    /// Whether the sender has this node's key. If this node has no cluster yet, it is the one that is wrong: it can never be let in, and ends.
+    /// Checks that the sender has this node's key. If this node has no cluster yet, its own key is
+    /// the wrong one. It can then never join, so it stops.
     fn check_key(&self, cluster: ClusterId, sender: Sender<'_>) -> Result<(), Fault> {
         let identity = &self.core.identity;
         let own = identity.key_check();
@@ -141,7 +144,7 @@ impl RaftService {
         }
     }
 
-    /// A node that was removed asks for votes as long as nobody tells it.
+    /// Refuses a removed node, which would otherwise keep requesting votes.
     fn refuse_retired(&self, node: u64) -> Result<(), Fault> {
         if self.core.machine.is_retired(node) {
             Err(Fault::new(
@@ -192,7 +195,7 @@ impl RaftService {
         self.answer(cluster, message.from, &answer)
     }
 
-    /// A node that may have forgotten what it promised promises nothing new.
+    /// Refuses if this node has yet to catch up, because it may have forgotten its earlier votes.
     fn refuse_newcomer(&self) -> Result<(), Fault> {
         if self.core.identity.is_settled() {
             return Ok(());
@@ -299,7 +302,7 @@ impl RaftService {
             incoming.write(chunk.data).await.map_err(storage)?;
         }
         let snapshot = incoming.finish().await.map_err(storage)?;
-        // Before raft hears of it: what it is given, it must be able to install.
+        // Validate the snapshot first, because Raft must be able to install whatever it is given.
         if snapshot.pointer.length != announcement.length {
             return Err(spoiled(first.from, "was cut off"));
         }
@@ -320,7 +323,7 @@ impl RaftService {
     }
 }
 
-/// The next chunk, under a deadline; the end of the stream before the last one is an error.
+/// Receives the next chunk under a deadline. Fails if the stream ends before the last chunk.
 async fn next_chunk(
     chunks: &mut Streaming<v1::SnapshotChunk>,
     timeout: Duration,

@@ -1,14 +1,16 @@
-//! Snapshot files: `snapshot-<term>-<index>`, named by a pointer in the raft log's file.
+//! Snapshot files, named `snapshot-<term>-<index>`. A pointer in the Raft log's file refers to the
+//! current one.
 //!
 //! # Invariants
-//! The pointer names a complete file whose digest it holds. A snapshot is read only together with that digest.
+//! The pointer refers to a complete file and holds its digest. Every read of a snapshot comes with
+//! that digest.
 //!
 //! # Concurrency
-//! One snapshot is made, installed or received at a time; any number are read.
+//! Only one snapshot is created, installed or received at a time. Any number may be read.
 //!
 //! # Crash consistency
-//! The file is durable under its name before the pointer names it; older files go after that. What a crash leaves
-//! behind is removed at the next start.
+//! The file is durable under its name before the pointer refers to it, and older files are removed
+//! after that. The next start removes any files that a crash left behind.
 
 use holdfast_env::{BlockFile, Env};
 use holdfast_types::{Digest, Hasher};
@@ -27,23 +29,24 @@ use crate::type_config::SnapshotMeta;
 
 const PREFIX: &str = "snapshot-";
 
-/// How the file of a snapshot that is being received begins.
+/// The file name prefix of a snapshot that is being received.
 const INCOMING: &str = "snapshot-incoming-";
 
 /// First bytes of a snapshot file.
 const MAGIC: &[u8; 8] = b"HFSNAP01";
 
-/// A complete snapshot on disk, open. What openraft hands around. It stays readable when a newer one takes its place.
+/// A complete, open snapshot file, which openraft passes around. It stays readable after a newer
+/// one replaces it.
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotFile {
     pub(crate) pointer: SnapshotPointer,
     /// Opened once, because opening takes a lock.
     file: Arc<dyn BlockFile>,
-    /// Keeps the file of a received snapshot from being cleaned up before it has its name.
+    /// Protects a received snapshot's file from clean-up until it is renamed.
     draft: Option<Arc<DraftFile>>,
 }
 
-/// The name of a file that is in use and that no pointer names.
+/// The name of a file that is in use, although no pointer refers to it.
 #[derive(Debug)]
 struct DraftFile {
     name: String,
@@ -68,7 +71,7 @@ pub(crate) struct SnapshotStore {
     writer: LogWriter,
     log: LogReader,
     current: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
-    /// Held while a snapshot takes the place of the current one.
+    /// Held while the current snapshot is being replaced.
     turn: tokio::sync::Mutex<()>,
     /// Files that are being received.
     drafts: Arc<Mutex<BTreeSet<String>>>,
@@ -89,12 +92,12 @@ impl SnapshotStore {
         }
     }
 
-    /// The current snapshot.
+    /// Returns the current snapshot.
     pub(crate) fn current(&self) -> Option<(SnapshotMeta, SnapshotFile)> {
         lock(&self.current).clone()
     }
 
-    /// Lets the current snapshot's file go.
+    /// Closes the current snapshot's file.
     pub(crate) fn close(&self) {
         *lock(&self.current) = None;
     }
@@ -111,7 +114,7 @@ impl SnapshotStore {
             .await
     }
 
-    /// Reads what the pointer names at a start, and takes it as the current snapshot.
+    /// Loads the pointer's snapshot at start-up, and makes it the current one.
     pub(crate) async fn resume(
         &self,
         pointer: SnapshotPointer,
@@ -145,7 +148,8 @@ impl SnapshotStore {
         Ok((header, state))
     }
 
-    /// Writes a new snapshot and makes it the current one, unless that is as new; gives the current one.
+    /// Writes a new snapshot and makes it current, unless the current one is at least as new.
+    /// Returns the current one.
     pub(crate) async fn create(
         &self,
         header: &SnapshotHeader,
@@ -183,7 +187,7 @@ impl SnapshotStore {
         Ok((header.meta(), file))
     }
 
-    /// Gives a received snapshot its name and makes it the current one.
+    /// Renames a received snapshot and makes it the current one.
     pub(crate) async fn adopt(
         &self,
         header: &SnapshotHeader,
@@ -251,7 +255,7 @@ impl SnapshotStore {
         *lock(&self.current) = Some((header.meta(), file));
     }
 
-    /// Removes every snapshot but one. Failing only costs space, until the next time.
+    /// Removes every snapshot except `keep`. A failure only wastes space until the next call.
     async fn remove_others(&self, keep: &str) {
         let keep = keep.to_owned();
         let data_dir = self.data_dir.clone();
@@ -290,12 +294,12 @@ pub(crate) struct IncomingSnapshot {
 }
 
 impl IncomingSnapshot {
-    /// Bytes taken so far.
+    /// Returns the bytes received so far.
     pub(crate) fn length(&self) -> u64 {
         self.length
     }
 
-    /// Takes the next bytes.
+    /// Appends the next bytes.
     pub(crate) async fn write(&mut self, bytes: bytes::Bytes) -> io::Result<()> {
         self.hasher.update(&bytes);
         let (file, offset) = (Arc::clone(&self.file), self.length);
@@ -305,7 +309,7 @@ impl IncomingSnapshot {
             .await
     }
 
-    /// Makes all of it durable.
+    /// Makes the file durable.
     pub(crate) async fn finish(self) -> io::Result<SnapshotFile> {
         let file = Arc::clone(&self.file);
         self.env.blocking(move || file.sync()).await?;
@@ -354,7 +358,7 @@ fn encode(header: &SnapshotHeader, encoder: &Encoder) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Splits a snapshot into header and state, giving the state's bytes without another copy of them.
+/// Splits a snapshot into header and state, without allocating a copy of the state.
 fn decode(path: &str, mut bytes: Vec<u8>) -> io::Result<(SnapshotHeader, Vec<u8>)> {
     let damaged = || {
         io::Error::new(

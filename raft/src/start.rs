@@ -1,4 +1,4 @@
-//! How a node comes up and goes down.
+//! Start-up and shutdown of a node.
 
 use futures::future::BoxFuture;
 use holdfast_env::Env;
@@ -106,7 +106,7 @@ async fn open(config: RaftConfig, env: Env, machine: Arc<dyn Machine>) -> Result
     Ok(core)
 }
 
-/// Starts openraft with randomness of this node's own.
+/// Starts openraft with a random seed for this node.
 async fn start_engine(
     config: &RaftConfig,
     env: &Env,
@@ -130,7 +130,7 @@ struct NodeStorage {
     snapshots: Arc<SnapshotStore>,
 }
 
-/// Opens log and snapshots, and gives the machine the state of the last snapshot.
+/// Opens the log and snapshots, and loads the last snapshot into the state machine.
 async fn open_stores(
     config: &RaftConfig,
     env: &Env,
@@ -143,7 +143,7 @@ async fn open_stores(
     if let Some(pointer) = pointer
         && let Err(fault) = restore(env, data_dir, &snapshots, machine, pointer).await
     {
-        // The next attempt finds the file free.
+        // Release the file, so that the next attempt can open it.
         writer.close().await;
         return Err(fault);
     }
@@ -155,7 +155,7 @@ async fn open_stores(
     })
 }
 
-/// Takes the state of the last snapshot.
+/// Loads the last snapshot into the state machine.
 async fn restore(
     env: &Env,
     data_dir: &str,
@@ -185,14 +185,14 @@ fn start_fault(config: &RaftConfig, fatal: &openraft::errors::Fatal<TypeConfig>)
     .hint("replace this node by a new one with an empty data directory and a new id")
 }
 
-/// Hands leadership over, stops raft, makes what is queued durable and lets the files go.
+/// Transfers leadership, stops Raft, makes the queued writes durable and closes the files.
 pub(crate) fn shutdown(core: &Core) -> BoxFuture<'_, ()> {
     Box::pin(close(core))
 }
 
 async fn close(core: &Core) {
     if let Some(successor) = core.successors().first() {
-        // Best effort: without it, the others elect one after their election timeout.
+        // This is best effort. Without it, the others elect a leader after their election timeout.
         let handed = tokio::time::timeout(
             core.config.election_min,
             core.transfer_as_leader(successor.node.0),

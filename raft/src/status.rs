@@ -1,4 +1,4 @@
-//! What a node shows of itself.
+//! A node's status.
 
 use futures::future::BoxFuture;
 use holdfast_ledger::{COMMAND_LEVEL, LogPosition};
@@ -15,80 +15,80 @@ use crate::peers::CallError;
 use crate::type_config::position_of;
 use crate::wire::{ForwardReply, ForwardRequest};
 
-/// What a node shows of itself, for people, checks and metrics.
+/// A node's status, for display, checks and metrics.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RaftStatus {
-    /// Which node.
+    /// The node's id.
     pub node: NodeId,
-    /// Of which cluster, once it belongs to one.
+    /// Its cluster, once it has one.
     pub cluster: Option<ClusterId>,
-    /// The term it is in.
+    /// Its current term.
     pub term: u64,
-    /// Who leads, and where.
+    /// The leader and its address.
     pub leader: Option<(NodeId, String)>,
-    /// Whether it is this node.
+    /// Whether this node is the leader.
     pub is_leader: bool,
-    /// Whether it takes part.
+    /// Whether it participates in its cluster.
     pub participation: Participation,
     /// Whether it has an empty or lost log, and does not vote until it has caught up.
     pub is_catching_up: bool,
     /// Index of the last entry in its log.
     pub last_log: Option<u64>,
-    /// What it knows to be committed.
+    /// The last position that it knows to be committed.
     pub committed: Option<LogPosition>,
-    /// Up to where its state is applied.
+    /// The last applied position.
     pub applied: LogPosition,
     /// Digest of the state as of `applied`.
     pub digest: Digest,
-    /// Up to where its snapshot reaches.
+    /// The last position in its snapshot.
     pub snapshot: Option<LogPosition>,
-    /// Up to where its log was cut.
+    /// The last position purged from its log.
     pub purged: Option<LogPosition>,
-    /// How long ago a majority last answered; on the leader only.
+    /// The time since a majority last responded; on the leader only.
     pub quorum_acked_ago: Option<Duration>,
     /// Whether its disk is nearly full, so that it accepts no new work if it has to lead.
     pub storage_full: bool,
-    /// The members, by id.
+    /// The members, sorted by id.
     pub members: Vec<MemberStatus>,
 }
 
-/// What a node shows of a member.
+/// A member's status, as seen by one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
     /// Its id.
     pub node: NodeId,
-    /// Where the others reach it.
+    /// Its advertised address.
     pub address: String,
     /// Whether it has a vote.
     pub is_voter: bool,
-    /// Up to which index its log is known to equal the leader's; on the leader only.
+    /// The last index at which its log is known to match the leader's; on the leader only.
     pub matched: Option<u64>,
 }
 
-/// What a node says of itself to the others.
+/// The status that a node reports to the others.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Its release. Empty: an earlier one, which says nothing of itself.
+    /// Its release. Empty for an earlier release, which sends no report.
     pub version: String,
     /// As [`RaftStatus::storage_full`].
     pub storage_full: bool,
     /// As [`RaftStatus::is_catching_up`].
     pub is_catching_up: bool,
-    /// Which commands it reads: see [`COMMAND_LEVEL`].
+    /// The level of commands that it can read; see [`COMMAND_LEVEL`].
     pub command_level: u32,
     /// The revision of its cluster key file, and the ids of the keys that it trusts.
     pub key_file: Option<(u32, Vec<String>)>,
 }
 
 impl NodeReport {
-    /// Whether it could lead and take new work.
+    /// Returns whether it could lead and accept new work.
     pub(crate) fn can_lead(&self) -> bool {
         !self.version.is_empty() && !self.storage_full && !self.is_catching_up
     }
 }
 
 impl Core {
-    /// What this node says of itself. It costs the same however large the state is.
+    /// Returns this node's report. The cost is independent of the size of the state.
     pub(crate) fn report(&self) -> NodeReport {
         NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -103,7 +103,7 @@ impl Core {
         self.identity.cluster().is_some() && !self.identity.is_settled()
     }
 
-    /// Asks another node how it is.
+    /// Fetches another node's report.
     pub(crate) fn report_of<'a>(
         &'a self,
         member: &'a Member,
@@ -114,7 +114,8 @@ impl Core {
             match self.forward(to, &ForwardRequest::Report, timeout).await {
                 Ok(ForwardReply::Report(report)) => Ok(report),
                 Ok(_) => Ok(NodeReport::default()),
-                // An earlier release cannot read the question. That it says so shows that it runs.
+                // An earlier release cannot decode the request, but its refusal shows that it is
+                // running.
                 Err(CallError::Refused(fault)) if fault.code == ErrorCode::InvalidArgument => {
                     Ok(NodeReport::default())
                 }

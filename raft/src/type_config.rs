@@ -8,11 +8,11 @@ use openraft_rt_tokio::TokioRuntime;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Tokio with randomness that is seeded per node: elections are the only place where openraft draws any.
+/// Tokio with a random generator seeded per node. openraft uses randomness only for elections.
 pub(crate) type Runtime = DeterministicRng<TokioRuntime>;
 
 openraft::declare_raft_types!(
-    /// One leader per term (`leader_id_std`), so that term and index alone name an entry.
+    /// One leader per term (`leader_id_std`), so that term and index alone identify an entry.
     pub(crate) TypeConfig:
         D = CommandBytes,
         R = OutcomeBytes,
@@ -30,7 +30,7 @@ pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershi
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
-/// An encoded command. Nothing of it is ever printed.
+/// An encoded command. Its content is never printed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct CommandBytes(pub(crate) Bytes);
@@ -58,7 +58,7 @@ impl fmt::Debug for OutcomeBytes {
     }
 }
 
-/// The place that a log id names.
+/// Converts a log id to a position.
 pub(crate) fn position_of(id: &LogId) -> LogPosition {
     LogPosition {
         term: id.leader_id.term,

@@ -1,4 +1,4 @@
-//! How raft's messages are put into the protocol's envelopes.
+//! The encoding of Raft messages in the protocol's envelopes.
 
 use bytes::Bytes;
 use holdfast_proto::v1;
@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use crate::status::NodeReport;
 use crate::type_config::{SnapshotMeta, Vote};
 
-/// The version that is spoken. Payloads are postcard of openraft's own types.
+/// The wire version. Payloads are openraft's own types, encoded with postcard.
 pub(crate) const WIRE_VERSION: u32 = 1;
 
-/// What comes before the bytes of a snapshot.
+/// The header that precedes a snapshot's bytes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotAnnouncement {
     pub(crate) vote: Vote,
@@ -21,14 +21,14 @@ pub(crate) struct SnapshotAnnouncement {
     pub(crate) digest: Digest,
 }
 
-/// A change of the members. Append variants at the end only.
+/// A membership change. Add variants only at the end.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum MemberChange {
     Add {
         node: u64,
         address: String,
     },
-    /// Refused if those that are left and answer would be no majority.
+    /// Refused if the remaining reachable voters would not be a majority.
     Remove {
         node: u64,
     },
@@ -37,43 +37,44 @@ pub(crate) enum MemberChange {
         new: u64,
         address: String,
     },
-    /// Whoever is left.
+    /// Removes the node without checking for a majority.
     ForceRemove {
         node: u64,
     },
 }
 
-/// What a node asks of the leader. Append variants at the end only.
+/// A request to the leader. Add variants only at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ForwardRequest {
     /// Encoded commands, to be proposed in this order.
     Propose(Vec<Bytes>),
-    /// Up to where must be applied what a linearizable read shows?
+    /// Return the index that a linearizable read must see.
     ReadIndex,
-    /// Change the members.
+    /// Change the membership.
     Change(MemberChange),
-    /// Hand leadership to a node.
+    /// Transfer leadership to a node.
     Transfer(u64),
-    /// Are you there, and free to join my cluster? The one question that is for a node that does not lead.
+    /// Check that the node is reachable and can join the sender's cluster. Meant for a node that
+    /// does not lead.
     Hello,
-    /// Have you caught up, so that you would vote? For a node that does not lead, too.
+    /// Check that the node has caught up and would vote. Also valid for a node that does not lead.
     HasCaughtUp,
-    /// Do you lead, by the word of a majority without me? From a node that has yet to catch up.
+    /// Confirm leadership with a majority that excludes the sender, which has yet to catch up.
     Confirm,
-    /// How are you? For a node that does not lead, too.
+    /// Return the node's status report. Also valid for a node that does not lead.
     Report,
 }
 
-/// The leader's answer. Append variants at the end only.
+/// The leader's response. Add variants only at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ForwardReply {
-    /// For each command, its encoded outcome.
+    /// The encoded outcome of each command.
     Outcomes(Vec<Result<Bytes, Fault>>),
-    /// An index.
+    /// A log index.
     Index(u64),
     /// Done.
     Done,
-    /// How the node is.
+    /// The node's status report.
     Report(NodeReport),
 }
 
@@ -89,7 +90,7 @@ pub(crate) fn encode<T: Serialize>(payload: &T) -> Result<Bytes, Fault> {
         })
 }
 
-/// Decodes a payload of a version.
+/// Decodes a payload of the given wire version.
 pub(crate) fn decode<T: DeserializeOwned>(version: u32, payload: &[u8]) -> Result<T, Fault> {
     if version != WIRE_VERSION {
         return Err(Fault::new(
@@ -106,7 +107,7 @@ pub(crate) fn decode<T: DeserializeOwned>(version: u32, payload: &[u8]) -> Resul
     })
 }
 
-/// Reads a cluster id.
+/// Parses a cluster id.
 pub(crate) fn cluster_of(bytes: &[u8]) -> Result<ClusterId, Fault> {
     bytes.try_into().map(ClusterId).map_err(|_| {
         Fault::new(
@@ -119,7 +120,7 @@ pub(crate) fn cluster_of(bytes: &[u8]) -> Result<ClusterId, Fault> {
     })
 }
 
-/// A message in its envelope.
+/// Wraps a payload in an envelope.
 pub(crate) fn envelope<T: Serialize>(
     cluster: ClusterId,
     from: u64,
@@ -132,7 +133,7 @@ pub(crate) fn envelope<T: Serialize>(
         version: WIRE_VERSION,
         from,
         target,
-        // For whoever sends a request to fill in.
+        // The sender of a request fills these in.
         key_check: Bytes::new(),
         address: String::new(),
     })

@@ -1,5 +1,5 @@
-//! The end of a run: every acknowledged backup is restored and compared with the source's own history, every chain is verified, and
-//! what nothing names must be gone.
+//! The audit at the end of a run. It restores every acknowledged backup and compares it with the
+//! source's history, verifies every chain, and checks that unreferenced objects are gone.
 
 mod logged;
 
@@ -25,9 +25,9 @@ use crate::places::{LOG_SOURCE, SOURCE, SPARE, member_record};
 use crate::script::{Script, surely};
 use crate::trace;
 
-/// Backups that are restored at the most; more are drawn from.
+/// The maximum number of backups to restore. If there are more, a random sample is used.
 const MOST_RESTORES: usize = 8;
-/// How long what nothing names may stay, after everything has come to its end.
+/// How long unreferenced objects may remain after all jobs have ended.
 const SWEEP_BOUND: Duration = Duration::from_secs(60);
 
 const RESTORE_EQUALS: &str =
@@ -50,7 +50,7 @@ pub(crate) struct Audit<'a> {
 }
 
 impl<'a> Audit<'a> {
-    /// After everything has converged.
+    /// Creates the audit. Call it after the cluster has converged.
     pub(crate) fn new(script: &'a Script) -> Self {
         Self {
             script,
@@ -60,7 +60,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Everything.
+    /// Runs all checks.
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         self.swept().await?;
         let mut backups = self.script.oracle.backups();
@@ -104,7 +104,7 @@ impl<'a> Audit<'a> {
         Ok(())
     }
 
-    /// A random position inside a layer.
+    /// Returns a random position inside a layer.
     fn instant(&mut self, layer: &v1::Layer) -> Result<Hlc, Failure> {
         let (start, end) = (position(&layer.start)?, position(&layer.end)?);
         let (from, to) = (start.wall.as_micros() + 1, end.wall.as_micros());
@@ -148,7 +148,7 @@ impl<'a> Audit<'a> {
         Ok(())
     }
 
-    /// Every byte of a chain lies in the store of its member's locality.
+    /// Checks that all of a chain's data is in the store for its member's locality.
     async fn check_residency(&self, collection: &str, chain: &str) -> Result<(), Failure> {
         let further = self.script.config.further_stores(collection);
         let collections = [vec![collection.to_owned()], further].concat();
@@ -164,7 +164,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Restores a chain as of a position, and compares.
+    /// Restores a chain as of a position, and compares it with the source.
     async fn restore(&mut self, (collection, chain): (&str, &str), at: Hlc) -> Result<(), Failure> {
         self.restores += 1;
         let name = format!("audit_{}", self.restores);
@@ -222,7 +222,7 @@ impl<'a> Audit<'a> {
         Err(Failure::safety("D3", WHOLE, seen))
     }
 
-    /// What a database of a member holds, now or as of a position.
+    /// Reads the rows of a member's database, now or as of a position.
     async fn content(
         &self,
         source: &str,
@@ -250,7 +250,7 @@ impl<'a> Audit<'a> {
         Ok(content)
     }
 
-    /// What nothing names must go by itself.
+    /// Checks that unreferenced objects are removed automatically.
     async fn swept(&self) -> Result<(), Failure> {
         let deadline = trace::now() + SWEEP_BOUND;
         loop {
@@ -272,7 +272,8 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Objects in directories of layers that are not there or have expired, and objects of layers that their manifests do not name.
+    /// Lists the objects of missing or expired layers, and those that their layer's manifest does
+    /// not refer to.
     async fn orphans(&self, collection: &str) -> Result<Vec<String>, Fault> {
         let provider = self.script.sim_store.provider("user");
         let provider: Arc<dyn StoreProvider> = provider;
@@ -311,7 +312,7 @@ impl<'a> Audit<'a> {
         for store in &stores {
             let keys = self.script.sim_store.keys(store.place()).await;
             let is_named = |key: &String| {
-                // A store of one locality describes its part of a layer.
+                // A locality's store has a file that describes its part of a layer.
                 let part = key.split_once("/BACKUP_PART_");
                 part.map_or_else(
                     || named.contains(key),
@@ -362,7 +363,7 @@ async fn read(
     Ok(rows)
 }
 
-/// The first difference, without the rows' content.
+/// Describes the first difference, without the rows' content.
 fn difference(expected: &DatabaseRows, restored: &DatabaseRows) -> Option<String> {
     let names = |content: &DatabaseRows| content.keys().cloned().collect::<Vec<_>>().join(", ");
     if names(expected) != names(restored) {

@@ -1,5 +1,5 @@
-//! The data: accounts on every member, transfers between them, and a few tables that come and go. What the accounts of one member hold
-//! together never changes, at no position of its history.
+//! The workload: accounts on every member, transfers between them, and a few tables that are
+//! created and dropped. A member's total balance is the same at every position of its history.
 
 use bytes::Bytes;
 use holdfast_env::Env;
@@ -21,19 +21,19 @@ pub(crate) const DATABASE: &str = "bank";
 /// The table with the accounts.
 pub(crate) const ACCOUNTS: &str = "accounts";
 const JOURNAL: &str = "journal";
-/// What every account holds at first.
+/// The initial balance of every account.
 const OPENING_BALANCE: u64 = 1_000;
 /// Rows of the journal that are kept.
 const JOURNAL_ROWS: u64 = 40;
 /// Rows written at once while a member is filled.
 const BATCH: usize = 100;
 
-/// What the accounts of one member hold together, always.
+/// Returns the constant total balance of one member.
 pub(crate) fn total(config: &Config) -> u64 {
     config.accounts * OPENING_BALANCE
 }
 
-/// The balance in an account's row.
+/// Returns the balance in an account's row.
 pub(crate) fn balance(value: &[u8]) -> Option<u64> {
     value.first_chunk().map(|bytes| u64::from_le_bytes(*bytes))
 }
@@ -51,7 +51,7 @@ fn account_value(balance: u64, ballast: usize, rng: &mut StdRng) -> Bytes {
     value.into()
 }
 
-/// A client of one member, for applications.
+/// An application client of one member.
 #[derive(Debug, Clone)]
 pub(crate) struct Teller {
     client: MvccMemberClient<Channel>,
@@ -88,7 +88,7 @@ fn fault(status: tonic::Status) -> Fault {
 }
 
 impl Teller {
-    /// Of the member at an address; connecting is lazy.
+    /// Creates a client for the member at an address. It connects lazily.
     pub(crate) fn new(
         env: Env,
         config: Config,
@@ -105,7 +105,8 @@ impl Teller {
         })
     }
 
-    /// Makes the database with its accounts. There are no faults yet; the member may still be starting.
+    /// Creates the database and its accounts. No faults are injected yet, but the member may still
+    /// be starting.
     pub(crate) async fn open_accounts(&mut self) -> Result<(), Fault> {
         let request = v1::MvccCreateDatabaseRequest {
             name: DATABASE.to_owned(),
@@ -141,7 +142,8 @@ impl Teller {
         Ok(())
     }
 
-    /// Moves money around until the audit begins. Failures are part of the game: an unknown outcome is left unknown.
+    /// Makes transfers until the audit begins. Failures are expected, and unknown outcomes are not
+    /// resolved.
     pub(crate) async fn work(mut self, progress: RunProgress) {
         let mut rng = StdRng::seed_from_u64(self.env.entropy.next_u64());
         let mut number = 0;
@@ -166,8 +168,8 @@ impl Teller {
         }
     }
 
-    /// One transaction: money from one account to another, and a line in the journal. Guarded by the position that was read, so that
-    /// a request that arrives late changes nothing.
+    /// Commits one transfer and its journal row. The write is conditional on the position that was
+    /// read, so a delayed request changes nothing.
     async fn transfer(&mut self, rng: &mut StdRng, number: u64) -> Result<(), Fault> {
         let from = rng.random_range(0..self.config.accounts);
         let to = (from + rng.random_range(1..self.config.accounts)) % self.config.accounts;
@@ -215,7 +217,7 @@ impl Teller {
         }
     }
 
-    /// A table comes, or goes.
+    /// Creates or drops a table.
     async fn reform(&mut self, rng: &mut StdRng) -> Result<(), Fault> {
         let name = format!("extra-{}", rng.random_range(0..3));
         let request = v1::MvccDropTableRequest { name: table(&name) };

@@ -1,4 +1,5 @@
-//! What is judged after every look at the coordinators. The sentences stand in `docs/INVARIANTS.md`.
+//! The checks that run after every sample of the coordinators. `docs/INVARIANTS.md` states the
+//! invariants.
 
 use holdfast_ledger::{Ledger, invariants};
 use holdfast_types::{Digest, Epoch, JobId, JobState, RequestKey, TaskId};
@@ -11,11 +12,11 @@ use crate::outcome::Failure;
 pub(crate) struct CoordinatorSample {
     /// Its host.
     pub(crate) host: String,
-    /// Which life of the host: grows with every crash.
+    /// The host's incarnation, which increases with every crash.
     pub(crate) life: u64,
-    /// The term it is in, if it takes itself for the leader.
+    /// Its term, if it believes that it is the leader.
     pub(crate) leads: Option<u64>,
-    /// How far it has applied its log.
+    /// Its last applied index.
     pub(crate) applied: u64,
     /// The digest of everything it has applied.
     pub(crate) history: Digest,
@@ -29,7 +30,7 @@ const EPOCHS_GROW: &str = "a task has at most one current lease, and its epochs 
 const RUNS_ONCE: &str = "a run of a schedule is at most one job, and a run never comes due again";
 const PROGRESS_GROWS: &str = "checkpoints chain, and progress never goes back";
 
-/// Remembers what was seen, and finds what may not be.
+/// Keeps earlier samples, and detects invariant violations.
 #[derive(Debug, Default)]
 pub(crate) struct Checker {
     leaders: BTreeMap<u64, String>,
@@ -37,7 +38,7 @@ pub(crate) struct Checker {
     histories: BTreeMap<u64, (Digest, String)>,
     jobs: BTreeMap<JobId, JobSample>,
     epochs: BTreeMap<TaskId, (Epoch, Option<u64>)>,
-    /// The newest state that was judged by itself.
+    /// The applied index of the newest state that was checked.
     judged: u64,
 }
 
@@ -51,7 +52,7 @@ struct JobSample {
 }
 
 impl Checker {
-    /// Judges what one coordinator shows now, whose state can be had.
+    /// Checks the current sample and ledger of one coordinator.
     pub(crate) fn check(
         &mut self,
         node: &CoordinatorSample,
@@ -65,7 +66,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Terms that had a leader so far.
+    /// Returns the number of terms that have had a leader.
     pub(crate) fn terms(&self) -> u64 {
         self.leaders.len() as u64
     }
@@ -102,7 +103,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Judges a state by itself and against what was seen of its jobs before.
+    /// Checks a state on its own, and against the earlier samples of its jobs.
     fn check_state(&mut self, ledger: &Ledger) -> Result<(), Failure> {
         if let Some(violation) = invariants::check(ledger).into_iter().next() {
             let id = violation.id;
@@ -136,7 +137,8 @@ impl Checker {
     }
 }
 
-/// Runs of schedules are told by their requests: the ledger itself knows whose a job is only when the leader has told it.
+/// Checks that no scheduled run has two jobs. Identifies runs by request key, because the ledger
+/// links a job to its run only once the leader reports it.
 fn check_runs(ledger: &Ledger) -> Result<(), Failure> {
     let requests = ledger.jobs().filter_map(|job| job.request());
     match twice(requests) {
@@ -148,7 +150,7 @@ fn check_runs(ledger: &Ledger) -> Result<(), Failure> {
     }
 }
 
-/// The first run, `schedule-<id>-<due>`, that two requests are of.
+/// Returns the first run, `schedule-<id>-<due>`, that has two requests.
 fn twice<'a>(requests: impl Iterator<Item = &'a RequestKey>) -> Option<String> {
     let mut runs = BTreeSet::new();
     let of_runs = requests.filter(|request| request.is_of_a_run());

@@ -1,4 +1,4 @@
-//! Everything that a run varies, drawn from its seed.
+//! The parameters that vary between runs, derived from the seed.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -15,98 +15,102 @@ use crate::scenario::Scenario;
 /// The parameters of one run.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Config {
-    /// Everything else follows from it.
+    /// The seed that determines all other parameters.
     pub(crate) seed: u64,
-    /// The promise that this world breaks, to test the simulator.
+    /// The guarantee that this run deliberately breaks, to test the simulator.
     pub(crate) mutant: Option<Mutant>,
-    /// The script that is played in the place of drawn faults.
+    /// The script that replaces random faults.
     pub(crate) scenario: Option<Scenario>,
-    /// How many coordinators there are: 3 or 5.
+    /// The number of coordinators: 3 or 5.
     pub(crate) coordinators: u64,
-    /// How many more wait to be added: none where the members stay.
+    /// The number of spare coordinators that can be added. Zero if membership is fixed.
     pub(crate) spares: u64,
     /// The localities, 2 to 4.
     pub(crate) regions: Vec<&'static str>,
-    /// In which of them the sources have a member, 1 to 4.
+    /// The localities in which the sources have a member, 1 to 4.
     pub(crate) members: Vec<&'static str>,
     /// Workers in each locality, 1 or 2.
     pub(crate) zones: Vec<&'static str>,
-    /// How many operators work at once, 1 to 3.
+    /// The number of concurrent operators, 1 to 3.
     pub(crate) operators: usize,
-    /// Whether there is a source whose history is a log as well.
+    /// Whether the run also has a log-based source.
     pub(crate) log_source: bool,
-    /// Whether that source has a table without a key, and one whose definition changes, as well.
+    /// Whether the log-based source also has a table without a key and a table whose definition
+    /// changes.
     pub(crate) more_tables: bool,
-    /// Whether collections have a store of their own in each locality but the first, beside the default one.
+    /// Whether collections have an additional store in each locality except the first.
     pub(crate) local_stores: bool,
-    /// Whether somebody keeps schedules.
+    /// Whether the run uses schedules.
     pub(crate) schedules: bool,
-    /// Whether operators have incrementals merged, and schedules their chains' too.
+    /// Whether operators and schedules request compactions.
     pub(crate) compactions: bool,
-    /// How long after the full minute the run starts: schedules are due by the minute.
+    /// The offset of the run's start from a full minute. Schedules are due on the minute.
     pub(crate) started: Duration,
     /// Simulated time between two turns of a host.
     pub(crate) tick: Duration,
-    /// The least time a message takes.
+    /// The minimum message latency.
     pub(crate) min_latency: Duration,
-    /// The most time a message takes.
+    /// The maximum message latency.
     pub(crate) max_latency: Duration,
     /// How long faults are injected.
     pub(crate) chaos: Duration,
     /// Mean time between two faults.
     pub(crate) fault_interval: Duration,
-    /// Which kinds of faults.
+    /// The enabled kinds of faults.
     pub(crate) faults: Faults,
-    /// The most time that a request to the object store takes when nothing is wrong.
+    /// The maximum latency of a healthy object store.
     pub(crate) store_latency: Duration,
     /// Accounts on each member.
     pub(crate) accounts: u64,
     /// Length of the ballast in each row, in bytes.
     pub(crate) ballast: usize,
-    /// Most time between two commits on a server whose history is a log; members are given more: see [`Self::transfer_interval`].
+    /// The maximum time between two commits on a log-based server. Members use a longer interval:
+    /// see [`Self::transfer_interval`].
     pub(crate) commit_interval: Duration,
     /// Logical bytes of a part.
     pub(crate) part_size: u64,
     /// Logical bytes of a span.
     pub(crate) span_size: u64,
-    /// Most time between two requests of an operator.
+    /// The maximum time between two requests of an operator.
     pub(crate) operator_pause: Duration,
-    /// Whether operators, once there are jobs, do nothing but pause and resume them.
+    /// Whether operators only pause and resume jobs once some exist.
     pub(crate) pauses_only: bool,
 }
 
-/// Kinds of faults: each is on or off for a whole run, so that the rest is also seen without it.
+/// The kinds of faults. Each is on or off for a whole run, so that the others are also tested
+/// without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Faults {
-    /// Coordinators crash and come back, losing unsynced writes. Never so many at once that there is no majority for long.
+    /// Coordinators crash and restart, losing unsynced writes. A majority is never down for long.
     pub(crate) coordinator_crashes: bool,
-    /// Workers crash and come back.
+    /// Workers crash and restart.
     pub(crate) worker_crashes: bool,
-    /// Members crash and come back, losing unsynced writes.
+    /// Members crash and restart, losing unsynced writes.
     pub(crate) member_crashes: bool,
-    /// All coordinators at once lose power.
+    /// All coordinators lose power at once.
     pub(crate) blackouts: bool,
-    /// Two hosts do not hear each other.
+    /// Two hosts cannot reach each other.
     pub(crate) partitions: bool,
-    /// One host does not hear another.
+    /// Messages between two hosts are dropped in one direction.
     pub(crate) one_way_partitions: bool,
-    /// One host hears nobody.
+    /// One host is cut off from all others.
     pub(crate) isolations: bool,
     /// Wall clocks are wrong and jump.
     pub(crate) clock_skew: bool,
     /// The object store rejects requests.
     pub(crate) store_rejections: bool,
-    /// The object store does what it was asked and loses the answer.
+    /// The object store executes a request but loses the response.
     pub(crate) store_lost_answers: bool,
     /// The object store is slow.
     pub(crate) store_delays: bool,
-    /// What is read from the object store ends early, or breaks off.
+    /// Reads from the object store are truncated or interrupted.
     pub(crate) store_cut_reads: bool,
     /// Disks of coordinators and members are nearly full for a while.
     pub(crate) full_disks: bool,
-    /// What a host says and hears is held back for longer than a lease, and then delivered: the zombie.
+    /// A host's traffic is delayed for longer than a lease and then delivered, which creates a
+    /// zombie.
     pub(crate) pauses: bool,
-    /// A locality neither hears nor is heard.
+    /// A locality is cut off in both directions.
     pub(crate) region_cuts: bool,
     /// A link is slow and jitters.
     pub(crate) slow_links: bool,
@@ -114,34 +118,34 @@ pub(crate) struct Faults {
     pub(crate) loss: bool,
     /// Coordinators are restarted, one after the other.
     pub(crate) rolling_restarts: bool,
-    /// The object store answers some requests only when everybody has given them up.
+    /// The object store answers some requests only after all callers have timed out.
     pub(crate) store_holds: bool,
-    /// The object store refuses what goes beyond so many requests a second.
+    /// The object store rejects requests above a rate limit.
     pub(crate) store_throttling: bool,
-    /// A bit of what is read from the object store is flipped.
+    /// Reads from the object store return a flipped bit.
     pub(crate) store_flipped_bits: bool,
     /// Nothing happens for a while.
     pub(crate) quiet_windows: bool,
-    /// Connections to servers whose history is a log are lost in the middle.
+    /// Connections to log-based servers drop during an operation.
     pub(crate) source_connections: bool,
-    /// Such a server loses its slots, as in a failover.
+    /// A log-based server loses its slots, as in a failover.
     pub(crate) lost_slots: bool,
     /// Coordinators are added, replaced and removed.
     pub(crate) membership: bool,
-    /// Disks of coordinators and members take long for everything, for a while.
+    /// Disks of coordinators and members are slow for a while.
     pub(crate) slow_disks: bool,
-    /// Columns come and go on servers whose history is a log.
+    /// Columns are added and dropped on log-based servers.
     pub(crate) schema_changes: bool,
 }
 
 impl Config {
-    /// The parameters that belong to a seed.
+    /// Derives the parameters from a seed.
     pub(crate) fn from_seed(seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let rng = &mut rng;
         let min_latency = millis(rng, 1, 3);
         let part_size = 1 << rng.random_range(10..=13);
-        // What came later is drawn from a generator of its own, so that a seed still means what it meant.
+        // Newer parameters use separate generators, so that existing seeds keep their meaning.
         let mut later = StdRng::seed_from_u64(seed ^ 0x51de_7a1e);
         let later = &mut later;
         let mut latest = StdRng::seed_from_u64(seed ^ 0x0a11_ce5e);
@@ -158,11 +162,12 @@ impl Config {
             zones: ZONES[..later.random_range(1..=ZONES.len())].to_vec(),
             operators: later.random_range(1..=3),
             log_source: later.random_bool(0.6),
-            // By the number as well, for the same reason as compactions.
+            // Derived from the seed's value, for the same reason as `compactions`.
             more_tables: matches!(seed % 13, 0 | 2 | 4 | 5 | 10..=12),
             local_stores: latest.random_bool(0.4),
             schedules: latest.random_bool(0.4),
-            // By the number itself, not drawn: none of the seeds that failed before there were compactions is among them, so those show what they did.
+            // Derived from the seed's value, not drawn. This excludes every regression seed that
+            // predates compactions, so those seeds still reproduce their cases.
             compactions: matches!(seed % 7, 3 | 4 | 6),
             started: millis(latest, 0, 59_999),
             tick: Duration::from_millis([10, 20][rng.random_range(0..2)]),
@@ -183,7 +188,7 @@ impl Config {
         .with_few_parts()
     }
 
-    /// Everything is cut into parts, and a member's data into a handful of them: what a fiftieth part meets, a tenth has met before.
+    /// Limits a member's data to a few parts. More parts would not exercise any new cases.
     pub(crate) fn with_few_parts(self) -> Self {
         let data = self.accounts * (self.ballast as u64 + ROW_OVERHEAD);
         let least = data / MOST_PARTS;
@@ -194,21 +199,22 @@ impl Config {
         }
     }
 
-    /// Mean time between two transfers on a member. Each is three requests over the simulated network, where a commit of the model is none.
+    /// Returns the mean time between two transfers on a member. A transfer costs three requests
+    /// over the simulated network, whereas a commit in the model costs none.
     pub(crate) fn transfer_interval(&self) -> Duration {
         TRANSFER_REST + 2 * self.commit_interval
     }
 }
 
-/// Parts, and spans, that the accounts of one member make at the most.
+/// The maximum number of parts, and of spans, for the accounts of one member.
 const MOST_PARTS: u64 = 16;
-/// About what a row takes beside its ballast.
+/// The approximate size of a row without its ballast, in bytes.
 const ROW_OVERHEAD: u64 = 40;
-/// How long a teller waits between two transfers, beside what is drawn.
+/// The fixed part of a teller's delay between two transfers.
 const TRANSFER_REST: Duration = Duration::from_millis(60);
 
 impl Config {
-    /// The hosts of a locality: workers, members, tellers.
+    /// Returns the hosts of a locality: workers, members and tellers.
     pub(crate) fn hosts_of(&self, region: &str) -> Vec<String> {
         let mut hosts: Vec<_> = self.zones.iter().map(|zone| worker(region, zone)).collect();
         if self.members.contains(&region) {
@@ -221,7 +227,7 @@ impl Config {
         hosts
     }
 
-    /// The localities that have a store of their own.
+    /// Returns the localities that have their own store.
     pub(crate) fn tiers(&self) -> &[&'static str] {
         match self.local_stores {
             true => &self.regions[1..],
@@ -229,7 +235,7 @@ impl Config {
         }
     }
 
-    /// The stores of a collection, as a backup into it names them: the default one, and the others.
+    /// Returns a collection's default store and its other stores, as a backup request names them.
     pub(crate) fn stores_to_write(&self, collection: &str) -> (String, Vec<String>) {
         let whose = |place: &str, locality: &str| format!("{place}?HOLDFAST_LOCALITY={locality}");
         let others: Vec<String> = self
@@ -248,7 +254,7 @@ impl Config {
         }
     }
 
-    /// The stores of a collection beside the default one, as what reads it names them.
+    /// Returns a collection's non-default stores, as readers name them.
     pub(crate) fn further_stores(&self, collection: &str) -> Vec<String> {
         let regions = self.tiers().iter();
         regions
@@ -268,7 +274,7 @@ impl Config {
         used.map(|(collection, _)| collection).collect()
     }
 
-    /// All hosts that are not of a locality.
+    /// Returns all hosts outside `region`.
     pub(crate) fn hosts_but(&self, region: &str) -> Vec<String> {
         let others = self.regions.iter().filter(|other| **other != region);
         (1..=self.coordinators + self.spares)
@@ -311,7 +317,7 @@ impl Faults {
         schema_changes: false,
     };
 
-    /// All of them.
+    /// All faults.
     pub(crate) const ALL: Self = Self {
         coordinator_crashes: true,
         worker_crashes: true,
@@ -376,7 +382,7 @@ impl Faults {
         }
     }
 
-    /// Each kind with its name.
+    /// Returns the name of each kind and whether it is enabled.
     pub(crate) fn named(self) -> [(&'static str, bool); 27] {
         [
             ("coordinator-crashes", self.coordinator_crashes),

@@ -1,4 +1,5 @@
-//! What goes wrong, and when. Faults stay within what the design must survive, and all of them end when the chaos ends.
+//! Fault injection. Faults stay within what the design must survive, and they all end with the
+//! chaos stage.
 
 mod act;
 mod hosts;
@@ -15,50 +16,52 @@ pub(crate) use act::FaultAction;
 pub(crate) use hosts::Hosts;
 use kind::FaultKind;
 
-/// Skew of a wall clock, either way, in microseconds. Members refuse positions that are further ahead than their bound; this stays below it.
+/// The maximum wall clock skew in either direction, in microseconds. It stays below the bound at
+/// which members reject positions in the future.
 const MOST_SKEW: i64 = 100_000;
-/// How long one cut or outage lasts at the most.
+/// The maximum duration of a cut or outage, in milliseconds.
 const LONGEST_OUTAGE: u64 = 9_000;
-/// How long a paused host is held back: longer than a lease of the simulation's settings, shorter than the time after which TCP and calls
-/// give up altogether.
+/// The duration of a host's pause, in milliseconds. It is longer than a lease in the simulation,
+/// and shorter than the timeouts of TCP and calls.
 const PAUSE: std::ops::RangeInclusive<u64> = 3_500..=9_000;
-/// How long a coordinator is down when all are restarted in turn, and how long the next one waits.
+/// A coordinator's downtime in a rolling restart, and the interval between restarts, in
+/// milliseconds.
 const ROLLING: (u64, u64) = (1_000, 4_000);
-/// How long a slow disk takes for everything, in milliseconds: up to longer than an election.
+/// The latency of a slow disk, in milliseconds. It can exceed the duration of an election.
 const SLOW_DISK: std::ops::RangeInclusive<u64> = 20..=1_200;
-/// How long nothing happens in a quiet window.
+/// The duration of a quiet window, in milliseconds.
 const QUIET: std::ops::RangeInclusive<u64> = 4_000..=10_000;
 
-/// Draws faults and remembers what must be undone.
+/// Draws faults and tracks those that must be undone.
 #[derive(Debug)]
 pub(crate) struct FaultInjector {
     config: Config,
     hosts: Hosts,
     rng: StdRng,
     next: Duration,
-    /// Hosts that are down, and when they come back.
+    /// Hosts that are down, and when they restart.
     down: BTreeMap<String, Duration>,
-    /// Links that are cut, and until when: the latest of all cuts that cover one.
+    /// Links that are cut, and when the last cut of each ends.
     cuts: BTreeMap<(String, String), Duration>,
     store_until: Option<Duration>,
     /// Hosts whose disks are full, and until when.
     full: BTreeMap<String, Duration>,
     /// Hosts whose disks are slow, and until when.
     slow_disks: BTreeMap<String, Duration>,
-    /// Hosts that are held back, and until when.
+    /// Hosts that are paused, and until when.
     held: BTreeMap<String, Duration>,
     /// Links that are slow or lose messages, and until when.
     bad_links: BTreeMap<(String, String), Duration>,
-    /// Hosts that are still to be restarted in turn, and when.
+    /// The remaining hosts of a rolling restart, and when each is due.
     rolling: Vec<(Duration, String)>,
-    /// What a script does, and when; drawn faults otherwise.
+    /// The timed actions of a script. If `None`, faults are drawn at random.
     script: Option<VecDeque<(Duration, FaultAction)>>,
     connections_until: Option<Duration>,
     injected: BTreeMap<&'static str, u64>,
 }
 
 impl FaultInjector {
-    /// Faults for these hosts, the first of them soon after `start`.
+    /// Creates an injector for `hosts`. The first fault occurs soon after `start`.
     pub(crate) fn new(config: &Config, hosts: Hosts, start: Duration) -> Self {
         Self {
             config: config.clone(),
@@ -84,12 +87,12 @@ impl FaultInjector {
         }
     }
 
-    /// How many faults of each class there were.
+    /// Returns the number of injected faults of each class.
     pub(crate) fn injected(&self) -> &BTreeMap<&'static str, u64> {
         &self.injected
     }
 
-    /// What is to be done by now.
+    /// Returns the actions that are due at `now`.
     pub(crate) fn due(&mut self, now: Duration) -> Vec<FaultAction> {
         let mut acts = self.expired(now);
         if self.script.is_some() {
@@ -115,7 +118,7 @@ impl FaultInjector {
         acts
     }
 
-    /// What the script does by now.
+    /// Returns the script's next action if it is due.
     fn next_of_script(&mut self, now: Duration) -> Option<FaultAction> {
         let script = self.script.as_mut()?;
         let (at, _) = script.front()?;
@@ -125,7 +128,7 @@ impl FaultInjector {
         script.pop_front().map(|(_, act)| act)
     }
 
-    /// Remembers what must be undone, of an act that was not drawn here.
+    /// Records an action that was not drawn here, so that it can be undone.
     pub(crate) fn note(&mut self, act: &FaultAction) {
         let forever = Duration::MAX;
         let class = match act {
@@ -189,7 +192,7 @@ impl FaultInjector {
         *self.injected.entry(class).or_default() += 1;
     }
 
-    /// A host that the driver chose is down, or held back, or a link is cut, until then.
+    /// Records when a crash, pause or cut that the driver chose will end.
     pub(crate) fn note_until(&mut self, act: &FaultAction, until: Duration) {
         match act {
             FaultAction::Crash(host) | FaultAction::LoseDisk(host) => {
@@ -206,18 +209,19 @@ impl FaultInjector {
         self.down.contains_key(host)
     }
 
-    /// Whether a host is held back.
+    /// Whether a host is paused.
     pub(crate) fn is_held(&self, host: &str) -> bool {
         self.held.contains_key(host)
     }
 
-    /// Ends everything that is still wrong.
+    /// Returns the actions that end all active faults.
     pub(crate) fn heal(&mut self) -> Vec<FaultAction> {
         self.rolling.clear();
         if let Some(script) = &mut self.script {
             script.clear();
         }
-        // Before links are mended: both end what the other one did to a link.
+        // Release hosts before repairing links: each operation also undoes the other's effect on a
+        // link.
         let held = std::mem::take(&mut self.held);
         let mut acts: Vec<FaultAction> = held.into_keys().map(FaultAction::Release).collect();
         let cuts = std::mem::take(&mut self.cuts).into_keys();
@@ -242,7 +246,7 @@ impl FaultInjector {
         acts
     }
 
-    /// A store with which nothing is wrong.
+    /// Returns the settings of a healthy store.
     fn healthy_store(&self) -> StoreFaults {
         StoreFaults {
             delay: self.config.store_latency,
@@ -250,7 +254,7 @@ impl FaultInjector {
         }
     }
 
-    /// What makes a link as good as any.
+    /// Returns the actions that restore a link to normal.
     fn good_link(&self, from: String, to: String) -> [FaultAction; 2] {
         let slow = FaultAction::Slow(from.clone(), to.clone(), self.config.max_latency);
         [slow, FaultAction::Lose(from, to, 0)]
@@ -390,7 +394,7 @@ impl FaultInjector {
                 });
             }
             FaultKind::RollingRestart => {
-                // One that is down anyway could make two at once.
+                // If a coordinator is already down, a rolling restart could take down two at once.
                 let hosts = &self.hosts.coordinators;
                 if self.rolling.is_empty() && !hosts.iter().any(|host| self.down.contains_key(host))
                 {
@@ -409,7 +413,7 @@ impl FaultInjector {
             FaultKind::CoordinatorCrash => {
                 let hosts = self.hosts.coordinators.clone();
                 let down = hosts.iter().filter(|host| self.down.contains_key(*host));
-                // A majority stays up: only a blackout, which is short, takes more.
+                // A majority stays up. Only a blackout, which is short, takes down more.
                 let members = self.config.coordinators as usize;
                 if self.rolling.is_empty() && (down.count() + 1) * 2 < members {
                     self.crash(&hosts, now, acts);
@@ -506,7 +510,7 @@ impl FaultInjector {
         });
     }
 
-    /// Holds back what a host says and hears. A link is either held or cut, never both.
+    /// Delays all traffic to and from a host. A link is never both held and cut.
     fn pause(&mut self, now: Duration, acts: &mut Vec<FaultAction>) {
         let candidates = [self.hosts.workers.as_slice(), &self.hosts.coordinators].concat();
         let host = self.pick(&candidates);
@@ -521,7 +525,7 @@ impl FaultInjector {
         }
     }
 
-    /// Makes a link bad in both directions.
+    /// Degrades a link in both directions.
     fn spoil(
         &mut self,
         one: String,
@@ -554,7 +558,7 @@ impl FaultInjector {
     }
 
     fn until(&mut self, now: Duration) -> Duration {
-        // Most are short; a few are longer than a lease.
+        // Most outages are short. A few are longer than a lease.
         let longest = if self.rng.random_bool(0.7) {
             2_500
         } else {
@@ -591,7 +595,7 @@ mod tests {
         }
     }
 
-    /// Plays a whole chaos, and gives what is wrong at its end, after healing.
+    /// Runs a whole chaos stage and returns the faults that remain after healing.
     fn play(seed: u64) -> (BTreeSet<String>, usize) {
         let config = Config::from_seed(seed);
         let mut injector = FaultInjector::new(&config, hosts(), Duration::ZERO);

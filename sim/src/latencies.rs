@@ -1,18 +1,18 @@
-//! How long things took, in simulated time.
+//! Latency histograms, in simulated time.
 
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The longest time that is told apart from longer ones: an hour.
+/// The largest value that the histograms distinguish: one hour.
 const MOST_MILLIS: u64 = 3_600_000;
 
-/// A histogram for each kind of thing, in milliseconds.
+/// One histogram for each kind of operation, in milliseconds.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Latencies(BTreeMap<&'static str, Histogram<u64>>);
 
 impl Latencies {
-    /// Something took so long.
+    /// Records one duration.
     pub(crate) fn add(&mut self, what: &'static str, time: Duration) {
         let histogram = self.0.entry(what).or_insert_with(|| {
             Histogram::new_with_bounds(1, MOST_MILLIS, 3).expect("the bounds are in order")
@@ -21,7 +21,7 @@ impl Latencies {
         histogram.saturating_record(millis.clamp(1, MOST_MILLIS));
     }
 
-    /// Adds those of another.
+    /// Adds the samples of `other`.
     pub(crate) fn merge(&mut self, other: &Self) {
         for (what, histogram) in &other.0 {
             match self.0.get_mut(what) {
@@ -31,7 +31,8 @@ impl Latencies {
         }
     }
 
-    /// For each kind: how many there were, and the median, the 99th percentile and the longest, in milliseconds.
+    /// Returns each kind's sample count, and its median, 99th percentile and maximum in
+    /// milliseconds.
     pub(crate) fn rows(&self) -> Vec<(&'static str, u64, [u64; 3])> {
         self.0
             .iter()

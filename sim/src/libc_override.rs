@@ -1,8 +1,9 @@
-//! Time and entropy below everything: two libc symbols, answered by the simulator on the thread that has asked for it.
+//! Overrides two libc symbols to simulate time and entropy on the threads that opt in.
 //!
-//! The linker prefers these definitions for std and for every crate of this binary: hash seeds, tokio's random branch choice, openraft's
-//! election timeouts, HTTP/2 clocks. On a thread without a seed they ask the kernel, so nothing but the simulated world notices. Only this
-//! binary contains them; no product binary can link them.
+//! The linker prefers these definitions for std and for every crate in this binary. That covers
+//! hash seeds, tokio's random branch choice, openraft's election timeouts and HTTP/2 clocks. On a
+//! thread without a seed they call the kernel, so only the simulation is affected. No product
+//! binary can link them.
 #![expect(
     unsafe_code,
     reason = "replacing libc symbols and calling the kernel is unsafe by nature"
@@ -11,7 +12,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-/// Wall time at the start of a run, unless it says otherwise: 2026-01-01T00:00:00Z.
+/// The default wall time at the start of a run: 2026-01-01T00:00:00Z.
 const EPOCH: Duration = Duration::from_secs(1_767_225_600);
 
 thread_local! {
@@ -20,17 +21,17 @@ thread_local! {
     static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// From now on this thread's clocks and entropy are simulated.
+/// Switches this thread to simulated clocks and entropy.
 pub(crate) fn enter(seed: u64) {
     SEED.set(Some(seed));
 }
 
-/// A run starts this much later by the wall clock.
+/// Sets the wall time at the start of the run, as an offset from `EPOCH`.
 pub(crate) fn set_start(after_epoch: Duration) {
     START.set(EPOCH + after_epoch);
 }
 
-/// Right wall time, as the time since 1970, after so much of the run.
+/// Returns the unskewed wall time, since 1970, at `elapsed` into the run.
 pub(crate) fn wall(elapsed: Duration) -> Duration {
     START.get() + elapsed
 }
@@ -40,12 +41,12 @@ pub(crate) fn set_elapsed(elapsed: Duration) {
     ELAPSED.set(elapsed);
 }
 
-/// This thread's simulated time as last set.
+/// Returns this thread's simulated time, as last set.
 pub(crate) fn elapsed() -> Duration {
     ELAPSED.get()
 }
 
-/// The next number of SplitMix64.
+/// Returns the next SplitMix64 value.
 fn next(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut mixed = *state;
@@ -63,11 +64,11 @@ unsafe extern "C" fn getrandom(
     flags: libc::c_uint,
 ) -> libc::ssize_t {
     let Some(mut state) = SEED.get() else {
-        // SAFETY: the arguments are those of the caller, for the same call.
+        // SAFETY: the caller's arguments are forwarded to the same call.
         let answer = unsafe { libc::syscall(libc::SYS_getrandom, buffer, length, flags) };
         return answer as libc::ssize_t;
     };
-    // SAFETY: the caller gives `length` writable bytes.
+    // SAFETY: the caller provides `length` writable bytes.
     let bytes = unsafe { std::slice::from_raw_parts_mut(buffer.cast::<u8>(), length) };
     for chunk in bytes.chunks_mut(8) {
         let word = next(&mut state).to_le_bytes();
@@ -85,16 +86,16 @@ unsafe extern "C" fn clock_gettime(
     time: *mut libc::timespec,
 ) -> libc::c_int {
     if SEED.get().is_none() {
-        // SAFETY: the arguments are those of the caller, for the same call.
+        // SAFETY: the caller's arguments are forwarded to the same call.
         let answer = unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) };
         return answer as libc::c_int;
     }
     let now = match clock {
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => wall(ELAPSED.get()),
-        // Monotonic clocks start at one second: some libraries subtract from what they read.
+        // Monotonic clocks start at one second, because some libraries subtract from the value.
         _ => Duration::from_secs(1) + ELAPSED.get(),
     };
-    // SAFETY: the caller gives a writable `timespec`.
+    // SAFETY: the caller provides a writable `timespec`.
     unsafe {
         (*time).tv_sec = now.as_secs() as libc::time_t;
         (*time).tv_nsec = libc::c_long::from(now.subsec_nanos() as i32);

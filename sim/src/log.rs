@@ -1,7 +1,7 @@
-//! The production code's log lines as events of the trace, with the host that they come from.
+//! Records the log lines of production code as trace events, each with its host.
 //!
-//! A subscriber of its own, because the usual ones cost more than the world that they describe: it follows one span, which the network
-//! simulation opens around a host's turn, and nothing else.
+//! This is a custom subscriber because the standard ones cost more than the simulation itself. It
+//! tracks only the span that the network simulation opens around a host's turn.
 
 use std::cell::RefCell;
 use std::fmt::{self, Write};
@@ -22,12 +22,12 @@ thread_local! {
 /// Turns log lines into trace events.
 #[derive(Debug)]
 pub(crate) struct TraceLog {
-    /// The finest level that is recorded from our own crates.
+    /// The most verbose level recorded for Holdfast's own crates.
     level: Level,
 }
 
 impl TraceLog {
-    /// With details or without.
+    /// Creates a subscriber. With `detailed`, it also records debug lines.
     pub(crate) fn new(detailed: bool) -> Self {
         Self {
             level: if detailed { Level::DEBUG } else { Level::INFO },

@@ -1,6 +1,6 @@
-//! `holdfast-sim`: production coordinators, workers and members on a simulated network, disk and clock, with faults drawn from a seed,
-//! and an audit that restores every acknowledged backup and compares it with history. One process runs one seed; the same seed gives
-//! the same run.
+//! `holdfast-sim` runs production coordinators, workers and members on a simulated network, disk
+//! and clock, with faults drawn from a seed. An audit restores every acknowledged backup and
+//! compares it with history. One process runs one seed, and the same seed produces the same run.
 
 mod audit;
 mod bank;
@@ -67,24 +67,24 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// Run worlds that break a promise, to see that the simulator notices
+    /// Break guarantees on purpose, to check that the simulator detects it
     Mutants {
-        /// How many at once
+        /// Number of parallel runs
         #[arg(long, default_value_t = 1)]
         jobs: usize,
     },
     /// Run every seed that ever failed
     Regressions {
-        /// How many at once
+        /// Number of parallel runs
         #[arg(long, default_value_t = 1)]
         jobs: usize,
     },
     /// Run every script
     Scenarios {
-        /// The seed of what the scripts leave open
+        /// Seed for the parameters that the scripts do not set
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// How many at once
+        /// Number of parallel runs
         #[arg(long, default_value_t = 1)]
         jobs: usize,
     },
@@ -98,23 +98,23 @@ struct RunArguments {
     /// A range of seeds: 1..=500
     #[arg(long)]
     seeds: Option<SeedRange>,
-    /// How many at once, of a range
+    /// Number of parallel runs for a range of seeds
     #[arg(long, default_value_t = 1)]
     jobs: usize,
-    /// Print every event, with log lines and what goes over the wire
+    /// Print every event, including log lines and network traffic
     #[arg(long, alias = "full")]
     trace: bool,
-    /// Print what a run amounted to as a line of JSON
+    /// Print each run's summary as a line of JSON
     #[arg(long, conflicts_with = "trace")]
     json: bool,
-    /// Go on after a failure, of a range
+    /// Continue a range of seeds after a failure
     #[arg(long)]
     keep_going: bool,
     #[command(flatten)]
     variant: Variant,
 }
 
-/// How what a run amounted to is said.
+/// The output format of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Output {
     Text,
@@ -122,7 +122,7 @@ enum Output {
     Trace,
 }
 
-/// Every seed that ever failed, with why.
+/// Every seed that ever failed, with the reason.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
 
 fn main() -> ExitCode {
@@ -182,7 +182,7 @@ fn many(orders: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> 
     }
 }
 
-/// Runs seeds, and tells what came of them; gives those that failed.
+/// Runs seeds and prints their results. Returns the failed runs with their exit codes.
 fn play(orders: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> Vec<(RunSpec, u8)> {
     let started = std::time::Instant::now();
     let mut totals = Totals::default();
@@ -208,7 +208,8 @@ fn play(orders: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> 
     failed
 }
 
-/// Seeds within which every script must show what it is for. What it leaves open is drawn, and with some draws the situation does not arise.
+/// The number of seeds within which every script must reach its target situation. Parameters that a
+/// script does not set are random, and some values prevent the situation.
 const SCRIPT_SEEDS: u64 = 20;
 
 fn scenarios(first: u64, jobs: usize) -> ExitCode {
@@ -237,10 +238,11 @@ fn scenarios(first: u64, jobs: usize) -> ExitCode {
     ExitCode::from(nothing_shown)
 }
 
-/// Seeds within which every mutant must be caught.
+/// The number of seeds within which every mutant must be caught.
 const MUTANT_SEEDS: u64 = 200;
 
-/// The first seeds that fail with a mutant. Those under whose script the situation does not arise say nothing, and are passed over.
+/// Returns the first seeds that fail with a mutant. Skips seeds for which the script does not reach
+/// its target situation.
 fn caught(variant: Variant, jobs: usize) -> Vec<(RunSpec, u8)> {
     let nothing_shown = Failure::harness("").exit_code();
     let mut first = 1;
@@ -288,10 +290,11 @@ fn mutants(jobs: usize) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Stack of the simulated world's thread: debug builds nest futures deeply.
+/// The stack size of the simulation thread. Debug builds nest futures deeply.
 const STACK_SIZE: usize = 64 * 1024 * 1024;
 
-/// Runs one seed in a fresh thread of this process, whose hash seeds, entropy and clocks are simulated.
+/// Runs one seed in a fresh thread of this process, whose hash seeds, entropy and clocks are
+/// simulated.
 fn one(order: RunSpec, output: Output) -> ExitCode {
     let run = std::thread::Builder::new()
         .name("world".to_owned())
@@ -319,7 +322,7 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
     let seed = order.seed;
     libc_override::enter(seed);
     let traced = output == Output::Trace;
-    // A second subscriber cannot be set in one process, and there is none.
+    // This fails only if a subscriber is already set, and none is.
     let _ = tracing::subscriber::set_global_default(log::TraceLog::new(traced));
     if traced {
         trace::echo();
@@ -332,7 +335,8 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
     if output == Output::Text {
         println!("{config}");
     }
-    // Any panic ends the run, also one that a runtime would swallow: nothing in production code may panic.
+    // Any panic ends the run, even one that a runtime would swallow. Production code must never
+    // panic.
     std::panic::set_hook(Box::new(move |panic| {
         let backtrace = std::backtrace::Backtrace::capture();
         let failure = Failure::Crash(format!("{panic}"));
@@ -345,7 +349,7 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
     match result {
         Ok(run) => {
             let summary = Summary::new(seed, &run, events, hash);
-            // What it took of the real machine is no event: it differs from process to process.
+            // Real resource usage differs between processes, so it is left out of the trace.
             trace::event("driver", format_args!("{}", summary.simulated()));
             trace::flush();
             Ok(summary)
@@ -358,7 +362,8 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
     }
 }
 
-/// Says what failed, what came before, how everything stood, and how to see it again.
+/// Prints the failure, the preceding events, the last known state and the command that reproduces
+/// it.
 fn report(order: RunSpec, failure: &Failure) {
     trace::flush();
     if !trace::is_echoed() {

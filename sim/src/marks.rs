@@ -1,10 +1,10 @@
-//! Rare states, tied to the log line of production code that says that they were reached. A simulator that never reaches them tests
-//! less than it seems to.
+//! Coverage marks: rare states, each detected by a log line of production code. A simulator that
+//! never reaches them tests less than it seems to.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// The mark, and what the log line holds.
+/// Each mark, and the text that its log line contains.
 const MARKS: [(&str, &str); 10] = [
     (
         "zombie fenced",
@@ -28,17 +28,17 @@ thread_local! {
     static SEEN: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Counts what a log line says.
+/// Counts the marks that a log line matches.
 pub(crate) fn look_at(line: &str) {
     for (mark, text) in MARKS {
-        // A sweep that found nothing is no mark.
+        // A sweep that found nothing does not count.
         if line.contains(text) && !line.contains("objects=0") {
             SEEN.with_borrow_mut(|seen| *seen.entry(mark).or_default() += 1);
         }
     }
 }
 
-/// Each mark with how often it was reached, those that never were too.
+/// Returns the count of every mark, including those never reached.
 pub(crate) fn seen() -> BTreeMap<&'static str, u64> {
     let mut all: BTreeMap<_, _> = MARKS.into_iter().map(|(mark, _)| (mark, 0)).collect();
     SEEN.with_borrow(|seen| all.extend(seen.iter().map(|(mark, count)| (*mark, *count))));

@@ -1,5 +1,5 @@
-//! The operator who changes the coordinators while jobs run: adds, replaces and removes them, one at a time, and asks again when it is not known
-//! what became of a change.
+//! The operator that adds, replaces and removes coordinators while jobs run. It makes one change at
+//! a time, and retries if the outcome is unknown.
 
 use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_types::Fault;
@@ -15,12 +15,12 @@ use crate::places::coordinator_address;
 use crate::stage::{RunProgress, Stage};
 use crate::trace;
 
-/// Between two changes, in milliseconds.
+/// The delay between two changes, in milliseconds.
 const PAUSE: std::ops::RangeInclusive<u64> = 2_000..=9_000;
-/// Coordinators that are left at the least.
+/// The minimum number of coordinators.
 const FEWEST: usize = 3;
 
-/// The operator who changes the set of coordinators.
+/// The operator that changes the set of coordinators.
 #[derive(Debug)]
 pub(crate) struct MembershipOperator {
     client: GrpcClient,
@@ -30,7 +30,7 @@ pub(crate) struct MembershipOperator {
 }
 
 impl MembershipOperator {
-    /// With a client of all coordinators, those that wait to be added too.
+    /// Creates the operator. `client` must cover all coordinators, including the spares.
     pub(crate) fn new(
         client: GrpcClient,
         config: Config,
@@ -45,9 +45,9 @@ impl MembershipOperator {
         }
     }
 
-    /// Works until the faults end.
+    /// Runs until the faults end.
     pub(crate) async fn work(mut self) -> Result<(), Failure> {
-        // The next that was never a member; an id is used once.
+        // The next id that was never a member. Ids are not reused.
         let mut next = self.config.coordinators + 1;
         let last = self.config.coordinators + self.config.spares;
         while self.progress.stage() == Stage::Chaos {
@@ -68,13 +68,14 @@ impl MembershipOperator {
         let status = self.client.cluster_status().await?;
         let members: Vec<u64> = status.coordinators.iter().map(|it| it.node).collect();
         if members.contains(next) {
-            // The answer to an earlier request was lost, or it went only half of the way.
+            // An earlier request lost its response, or was only partly applied.
             let voter = |it: &v1::Coordinator| it.node == *next && it.voter;
             if status.coordinators.iter().any(voter) {
                 *next += 1;
             }
         }
-        // A spare that was never added, or not yet told so, knows of no members: what it says is no ground for a change.
+        // A spare that was never added, or has not learned of it yet, reports no members. Do not
+        // base a change on its status.
         let Some(&any) = members.choose(&mut self.rng) else {
             return Ok(());
         };

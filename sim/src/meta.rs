@@ -1,21 +1,21 @@
-//! The test of the simulator's own foundation: two processes with one seed give the same trace, line by line. Without it no seed
-//! means anything, so CI runs it first.
+//! The determinism test: two processes with the same seed must produce identical traces. Seeds are
+//! meaningless otherwise, so CI runs this first.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use crate::outcome::Failure;
 
-/// How many equal lines before a difference are shown.
+/// The number of equal lines shown before a difference.
 const CONTEXT: usize = 10;
 
-/// Runs a seed twice and compares; the number of lines if they are the same.
+/// Runs a seed twice and compares the traces. Returns the number of lines if they match.
 pub(crate) fn run(seed: u64) -> Result<u64, Failure> {
     let mut first = spawn(seed)?;
     let mut second = spawn(seed)?;
     let result = compare(&mut first, &mut second);
     for child in [&mut first, &mut second] {
-        // After a difference they still run; after none they have ended.
+        // The children are still running if a difference was found.
         let _ = child.kill();
         let _ = child.wait();
     }

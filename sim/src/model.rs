@@ -1,9 +1,11 @@
-//! A source with PostgreSQL's semantics, for the logged path of coordinators and workers, with the production fold.
+//! A model source with PostgreSQL's semantics. It exercises the log-based path of coordinators and
+//! workers, with the production fold.
 //!
-//! What is modelled is what makes PostgreSQL hard to back up: pages that are read at moments of their own, rows that move between pages,
-//! updates that do not log an unchanged value, keys that change, truncations that are not in a snapshot, rewrites that are not in the
-//! log, commits that are in the log before they are seen, and slots whose log is gone once it was confirmed. What is not: SQL and the
-//! wire. Workers reach a server directly, through a gate that is slow, and loses connections when it is told to.
+//! It models what makes PostgreSQL hard to back up: pages read at different times, rows that move
+//! between pages, updates that do not log an unchanged value, key changes, truncations that ignore
+//! snapshots, rewrites that are not logged, commits that are logged before they are visible, and
+//! slots that discard confirmed log. It does not model SQL or the wire protocol. Workers call a
+//! server directly, through a gate that adds latency and drops connections on demand.
 
 mod catalog;
 mod client;

@@ -1,5 +1,5 @@
-//! The harness's own test: worlds that break a promise on which everything rests. A run in such a world must fail; if none does, it is the
-//! simulator that needs work.
+//! Mutants, which test the simulator itself. Each breaks a guarantee that the system depends on, so
+//! some run must fail. If none does, the simulator has a gap.
 
 use clap::ValueEnum;
 use holdfast_env::{BlockFile, Disk};
@@ -9,51 +9,51 @@ use std::sync::Arc;
 
 use crate::scenario::Scenario;
 
-/// A promise that is broken.
+/// A deliberately broken guarantee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Mutant {
-    /// Disks say that they have synced, and have not.
+    /// Disks report success without syncing.
     LyingDisk,
     /// The object store acknowledges some objects and does not keep them.
     ForgetfulStore,
     /// The object store keeps some objects with one bit flipped.
     RottenStore,
-    /// Two spans of a table hold one page both.
+    /// Two spans of a table share a page.
     OverlappingSpans,
-    /// A hold is in place before what is in its log's past is seen.
+    /// A hold does not wait for earlier commits to become visible.
     HoldDoesNotWait,
-    /// Changes are folded in another order than that of their commits.
+    /// Changes are folded out of commit order.
     FoldByArrival,
-    /// Values that the log does not have are taken for empty.
+    /// Values missing from the log are treated as empty.
     NoFixUp,
-    /// Values that the log does not have are read at another moment than the end of the backup.
+    /// Values missing from the log are not read as of the end of the backup.
     FixUpReadsNow,
-    /// That a table was emptied is not said in the layer.
+    /// The layer does not record that a table was truncated.
     ForgottenTruncation,
     /// A restore prefers older rows to newer ones.
     BaseRowsWin,
-    /// The log is given up before the layer that needs it is committed.
+    /// The log is released before the layer that needs it is committed.
     ConfirmsEarly,
-    /// Production code sweeps without asking the manifest.
+    /// Production code sweeps without checking the manifest.
     SweepsAnything,
-    /// Production code forgets what is pending when the leader changes.
+    /// Production code drops pending effects when the leader changes.
     ForgottenEffects,
     /// Production code overwrites objects.
     Overwrites,
-    /// Production code hears workers whose leases have ended, and accepts what they report.
+    /// Production code accepts reports from workers whose leases have ended.
     AcceptsStale,
-    /// Production code shows a job as paused while workers still work for it.
+    /// Production code shows a job as paused while workers still run its tasks.
     PausesAtOnce,
-    /// Production code says that a task has stopped while what it wrote is still on its way.
+    /// Production code reports a task as stopped while its writes are still in flight.
     StopsUndrained,
-    /// Production code puts data of localities that have stores of their own into the default store.
+    /// Production code writes to the default store although the locality has its own.
     MisplacesData,
-    /// Production code submits the runs of schedules under keys that are new each time.
+    /// Production code uses a new request key each time it submits a scheduled run.
     FiresTwice,
 }
 
 impl Mutant {
-    /// Whether it shows only where there is a source whose history is a log.
+    /// Whether the mutant needs a log-based source to have an effect.
     pub(crate) fn needs_log(self) -> bool {
         match self {
             Self::OverlappingSpans
@@ -78,13 +78,15 @@ impl Mutant {
         }
     }
 
-    /// The script that shows it, where drawn worlds do so seldom: several fences stand before it, or few worlds have what it breaks.
+    /// Returns the script that exposes the mutant, if random runs rarely do. That happens when
+    /// several safeguards mask it, or few runs use the feature that it breaks.
     pub(crate) fn scenario(self) -> Option<Scenario> {
         match self {
             Self::AcceptsStale => Some(Scenario::Zombie),
             Self::MisplacesData => Some(Scenario::Localities),
             Self::FiresTwice => Some(Scenario::Schedules),
-            // It shows when the job goes on after it, which short jobs seldom have to.
+            // This only matters if the job must continue after the early confirmation, which is
+            // rare for short jobs.
             Self::ConfirmsEarly => Some(Scenario::LeaderLost),
             _ => None,
         }

@@ -1,4 +1,5 @@
-//! The operators: they submit, pause, resume and cancel jobs while everything fails around them, and write down what they are told.
+//! The operators, which submit, pause, resume and cancel jobs while faults occur, and record the
+//! responses.
 
 use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_types::Fault;
@@ -15,24 +16,24 @@ use crate::scenario::Scenario;
 use crate::stage::{RunProgress, Stage};
 use crate::trace;
 
-/// Jobs that may be unfinished before the operators stop submitting.
+/// The number of unfinished jobs at which operators stop submitting.
 const MOST_UNFINISHED: usize = 5;
-/// How often the list of jobs is asked for.
+/// The interval between two polls of the job list.
 const LOOK_INTERVAL: Duration = Duration::from_millis(700);
 
-/// One operator with their client.
+/// An operator and its client.
 #[derive(Debug, Clone)]
 pub(crate) struct Operator {
     pub(crate) client: GrpcClient,
     pub(crate) config: Config,
     pub(crate) oracle: Oracle,
     pub(crate) progress: RunProgress,
-    /// Tells the requests of operators apart.
+    /// The name that distinguishes this operator's requests.
     pub(crate) name: &'static str,
 }
 
 impl Operator {
-    /// Submits and controls until faults end.
+    /// Submits and controls jobs until the faults end.
     pub(crate) async fn work(&self, seed: u64) -> Result<(), Failure> {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut number = 0;
@@ -53,12 +54,12 @@ impl Operator {
                 false => rng.random_range(0..100),
             };
             if merges && unfinished > 0 && dice < 90 {
-                // A chain that somebody writes to is not merged.
+                // A chain cannot be compacted while a job writes to it.
                 continue;
             }
             let result = match dice {
                 0..40 if unfinished < MOST_UNFINISHED => self.backup(&mut rng, number).await,
-                // These scripts wait for a chain that is merged, or removed.
+                // These scripts need a compaction or an expiry.
                 40..90 if merges => self.compact(number).await,
                 40..62 if script == Some(Scenario::Expiry) && unfinished < MOST_UNFINISHED => {
                     self.expire(&mut rng, number).await
@@ -80,7 +81,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Looks at all jobs, again and again, until the run is over.
+    /// Polls all jobs until the audit begins.
     pub(crate) async fn watch(&self) -> Result<(), Failure> {
         while self.progress.stage() < Stage::Audit {
             if let Err(fault) = self.look().await? {
@@ -91,7 +92,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Looks at all jobs once.
+    /// Polls all jobs once.
     pub(crate) async fn look(&self) -> Result<Result<(), Fault>, Failure> {
         let request = v1::ListJobsRequest {
             all: true,
@@ -118,7 +119,7 @@ impl Operator {
 
     async fn backup(&self, rng: &mut StdRng, number: u64) -> Result<(), Fault> {
         use v1::submit_backup_request::Layer;
-        // There must be something to merge, or to remove.
+        // These scripts need layers to compact or chains to remove.
         let fulls = match self.config.scenario {
             Some(Scenario::Compaction) if self.oracle.backups().is_empty() => 10,
             Some(Scenario::Compaction) => 1,
@@ -202,7 +203,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Has the incrementals of the newest chain merged, if there are several.
+    /// Requests a compaction of the newest chain's incrementals, if there are several.
     async fn compact(&self, number: u64) -> Result<(), Fault> {
         let (into, more_into) = self.config.stores_to_write(COLLECTION);
         let request = v1::SubmitBackupRequest {
@@ -220,7 +221,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Lets old chains of a collection go. Something to restore must be left of what there was.
+    /// Requests the expiry of a collection's old chains, and checks that at least one chain
+    /// remains.
     async fn expire(&self, rng: &mut StdRng, number: u64) -> Result<(), Fault> {
         let collections = self.config.collections();
         let collection = collections[rng.random_range(0..collections.len())];

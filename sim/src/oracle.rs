@@ -1,4 +1,5 @@
-//! What the user was told: jobs, and the backups that were acknowledged. It never holds an opinion about what the user was not told.
+//! A record of the responses that the user received: jobs and acknowledged backups. The oracle
+//! makes no claims about anything else.
 
 use holdfast_client::v1;
 use holdfast_types::{ErrorCode, Fault, JobState};
@@ -10,47 +11,48 @@ use std::time::Duration;
 use crate::outcome::Failure;
 use crate::trace;
 
-/// A job as it was last seen.
+/// The last observed state of a job.
 #[derive(Debug, Clone)]
 pub(crate) struct JobObservation {
-    /// The last answer about it.
+    /// The latest response about the job.
     pub(crate) job: v1::Job,
-    /// When it was seen first.
+    /// When the job was first observed.
     first: Duration,
-    /// When it was first seen at its end.
+    /// When the job was first observed in a terminal state.
     ended: Option<Duration>,
-    /// Whether it was seen going on after it was paused.
+    /// Whether the job was observed running after a pause.
     resumed: bool,
 }
 
-/// What the user was told. Clones share it.
+/// The responses that the user received. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Oracle(Rc<RefCell<BTreeMap<u64, JobObservation>>>);
 
-/// The sentence of D2.
+/// The text of invariant D2.
 pub(crate) const STAYS: &str =
     "once a client was told that a backup succeeded, it stays restorable until its chain expires";
 const NEVER_BACK: &str =
     "reads of one client never go back: a job's state and progress only move forward";
 
-/// The state of this name.
+/// Parses a job's state.
 pub(crate) fn state(job: &v1::Job) -> Option<JobState> {
     JobState::ALL
         .into_iter()
         .find(|state| state.as_str() == job.state)
 }
 
-/// A collection without what its address says beside its place.
+/// Returns a collection's URI without the query string.
 fn place(collection: &str) -> &str {
     collection.split('?').next().unwrap_or_default()
 }
 
-/// Whether the job has come to its end.
+/// Whether the job is in a terminal state.
 pub(crate) fn is_terminal(job: &v1::Job) -> bool {
     state(job).is_some_and(JobState::is_terminal)
 }
 
-/// A fault that no run may show: nothing in the simulation damages data, and a defect is a defect.
+/// Fails the run on an internal or corruption error. Nothing in the simulation damages data, so
+/// either one is a bug.
 pub(crate) fn judge(fault: &Fault) -> Result<(), Failure> {
     match fault.code {
         ErrorCode::Internal => Err(Failure::Crash(format!("a defect was reported: {fault}"))),
@@ -67,7 +69,7 @@ pub(crate) fn judge(fault: &Fault) -> Result<(), Failure> {
 }
 
 impl Oracle {
-    /// Takes note of an answer about a job.
+    /// Records a response about a job.
     pub(crate) fn note(&self, job: v1::Job) -> Result<(), Failure> {
         if let Some(wire) = &job.error {
             judge(&holdfast_proto::wire_to_fault(wire.clone()))?;
@@ -82,7 +84,7 @@ impl Oracle {
         let mut jobs = self.0.borrow_mut();
         if let Some(before) = jobs.get(&job.id).map(|seen| &seen.job) {
             if job.applied_index < before.applied_index {
-                // Another node, an older state: the answer says so itself.
+                // A stale response from another node, as its applied index shows.
                 return Ok(());
             }
             let back = job.fraction_completed + 1e-9 < before.fraction_completed;
@@ -127,19 +129,19 @@ impl Oracle {
         Ok(())
     }
 
-    /// How long the job took as its user saw it, if it is at its end.
+    /// Returns the job's duration as the user observed it, if the job has ended.
     pub(crate) fn took(&self, job: u64) -> Option<Duration> {
         let jobs = self.0.borrow();
         let seen = jobs.get(&job)?;
         Some(seen.ended?.saturating_sub(seen.first))
     }
 
-    /// Whether the job was seen going on after it was paused.
+    /// Whether the job was observed running after a pause.
     pub(crate) fn was_resumed(&self, job: u64) -> bool {
         self.0.borrow().get(&job).is_some_and(|seen| seen.resumed)
     }
 
-    /// Every job that was seen, oldest first.
+    /// Returns every observed job, oldest first.
     pub(crate) fn jobs(&self) -> Vec<v1::Job> {
         self.0
             .borrow()
@@ -148,7 +150,7 @@ impl Oracle {
             .collect()
     }
 
-    /// The backups that were acknowledged, and have not expired.
+    /// Returns the acknowledged backups that have not expired.
     pub(crate) fn backups(&self) -> Vec<v1::Job> {
         let expired = self.expired();
         let stays = |job: &v1::Job| {
@@ -158,7 +160,7 @@ impl Oracle {
         self.jobs().into_iter().filter(stays).collect()
     }
 
-    /// The chains that were removed, each with the place of its collection.
+    /// Returns the removed chains, each with its collection's URI.
     pub(crate) fn expired(&self) -> BTreeSet<(String, String)> {
         let jobs = self.jobs();
         let chains = jobs.iter().flat_map(|job| {
@@ -169,7 +171,7 @@ impl Oracle {
         chains.collect()
     }
 
-    /// Jobs that are not at their end, as one line.
+    /// Describes the unfinished jobs in one line.
     pub(crate) fn unfinished(&self) -> String {
         let lines: Vec<_> = self
             .jobs()
@@ -192,7 +194,7 @@ impl Oracle {
     }
 }
 
-/// The subdirectory of the chain that a layer's path belongs to.
+/// Returns the subdirectory of the chain that contains the layer at `path`.
 pub(crate) fn chain_of(path: &str) -> String {
     match path.strip_prefix("incrementals/") {
         // `incrementals/YYYY/MM/DD-HHMMSS.ss/…`

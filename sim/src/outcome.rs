@@ -1,30 +1,30 @@
-//! How a run ends.
+//! The ways in which a run can fail.
 
 use std::fmt;
 use std::process::ExitCode;
 
-/// Why a run is a failure. The kinds are told apart by the process's exit code.
+/// The reason that a run failed. Each kind has its own exit code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// Something panicked. Exit code 2.
     Crash(String),
     /// An invariant was broken. Exit code 3.
     Safety {
-        /// Its id.
+        /// The invariant's id.
         id: &'static str,
-        /// What it says.
+        /// The invariant's text.
         holds: &'static str,
-        /// What was seen instead.
+        /// The observation that violates it.
         seen: String,
     },
-    /// What should have come to an end did not. Exit code 4.
+    /// An operation that should have finished did not. Exit code 4.
     Liveness(String),
-    /// The simulator itself is at fault, or was asked for something it cannot do. Exit code 5.
+    /// The simulator itself failed, or received a request that it cannot serve. Exit code 5.
     Harness(String),
 }
 
 impl Failure {
-    /// A broken invariant.
+    /// Creates a failure for a broken invariant.
     pub(crate) fn safety(id: &'static str, holds: &'static str, seen: impl Into<String>) -> Self {
         Self::Safety {
             id,
@@ -33,12 +33,12 @@ impl Failure {
         }
     }
 
-    /// The simulator is at fault.
+    /// Creates a failure of the simulator itself.
     pub(crate) fn harness(what: impl fmt::Display) -> Self {
         Self::Harness(what.to_string())
     }
 
-    /// What the process ends with.
+    /// Returns the process's exit code.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Crash(_) => 2,

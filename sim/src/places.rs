@@ -1,39 +1,39 @@
-//! Who is where.
+//! The names and addresses of hosts, sources and collections.
 
 use holdfast_types::{Locality, MemberName, MemberRecord};
 
 /// The source that is backed up.
 pub(crate) const SOURCE: &str = "bank";
-/// The source that is restored into, with as many members in the same places.
+/// The restore target. It has the same number of members, in the same localities.
 pub(crate) const SPARE: &str = "spare";
-/// The source whose history is a log, and the one that it is restored into.
+/// The log-based source.
 pub(crate) const LOG_SOURCE: &str = "ledger";
-/// See [`LOG_SOURCE`].
+/// The restore target for [`LOG_SOURCE`].
 pub(crate) const LOG_SPARE: &str = "copies";
-/// Where its backups go.
+/// The collection for backups of the log-based source.
 pub(crate) const LOG_COLLECTION: &str = "memory://archive";
-/// Where backups go.
+/// The collection for backups.
 pub(crate) const COLLECTION: &str = "memory://vault";
-/// Where scheduled backups go.
+/// The collection for scheduled backups.
 pub(crate) const TIMETABLE: &str = "memory://timetable";
-/// Where scheduled backups of the source whose history is a log go.
+/// The collection for scheduled backups of the log-based source.
 pub(crate) const LOG_TIMETABLE: &str = "memory://diary";
-/// The localities that there may be.
+/// The possible localities.
 pub(crate) const REGIONS: [&str; 4] = ["ap", "eu", "us", "sa"];
-/// The zones that a locality may have; each has a worker.
+/// The possible zones of a locality. Each has one worker.
 pub(crate) const ZONES: [&str; 2] = ["a", "b"];
 
-/// The address of a server whose history is a log, as it is registered.
+/// Returns the registered address of a log-based server.
 pub(crate) fn server_address(source: &str, region: &str) -> String {
     format!("postgres://holdfast@{source}-{region}:5432/postgres")
 }
 
-/// The store of a locality that belongs to a collection.
+/// Returns a collection's store for one locality.
 pub(crate) fn local_store(collection: &str, region: &str) -> String {
     format!("{collection}-{region}")
 }
 
-/// Whether data of this name in this store was written by a worker of another locality than the store is for.
+/// Whether `host` is a worker whose locality should not write data to the store `place`.
 pub(crate) fn is_stray(tiers: &[&str], place: &str, host: &str) -> bool {
     let Some(region) = host
         .strip_prefix("work-")
@@ -61,7 +61,7 @@ pub(crate) fn coordinator_address(node: u64) -> String {
     format!("{}:{COORDINATOR_PORT}", coordinator(node))
 }
 
-/// The addresses of so many coordinators.
+/// The addresses of the first `count` coordinators.
 pub(crate) fn coordinator_addresses(count: u64) -> Vec<String> {
     (1..=count).map(coordinator_address).collect()
 }
@@ -86,13 +86,13 @@ pub(crate) fn member_address(source: &str, region: &str) -> String {
     format!("{}:{MEMBER_PORT}", member(source, region))
 }
 
-/// The locality of a region.
+/// Parses a locality.
 pub(crate) fn locality(text: &str) -> Locality {
     text.parse()
         .expect("the simulation's localities are well-formed")
 }
 
-/// A source's member as it is registered.
+/// Builds the registered record of a source's member.
 pub(crate) fn member_record(source: &str, region: &str) -> MemberRecord {
     MemberRecord {
         name: region

@@ -1,5 +1,5 @@
-//! Scripts on the simulated world: one situation each, named for what it shows. What is drawn for a seed (sizes, latencies, what the
-//! operators do) stays drawn; the faults are written down.
+//! Scripted scenarios. Each creates one situation and is named after it. The script fixes the
+//! faults, while the seed still determines sizes, latencies and operator actions.
 
 use clap::ValueEnum;
 use std::collections::BTreeMap;
@@ -14,81 +14,93 @@ use crate::store::StoreFaults;
 /// A script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// Nothing fails: nothing is done twice, and no job fails.
+    /// No faults. No work is repeated, and no job fails.
     Quiet,
-    /// The leader dies again and again: another one goes on within seconds.
+    /// The leader crashes repeatedly. Another takes over within seconds.
     LeaderLost,
-    /// A worker is held back for longer than its lease, and then reports: it is fenced, and what it wrote is swept.
+    /// A worker is paused for longer than its lease, and then reports. It is fenced, and its
+    /// objects are swept.
     Zombie,
-    /// Every worker dies in the middle of its work: at most one part per stream is done again.
+    /// Every worker crashes during a task. At most one part per stream is repeated.
     WorkersDie,
-    /// Half of all changes of the store take effect and lose their answer: nothing is overwritten, and no layer exists twice.
+    /// Half of all store changes take effect but lose their response. Nothing is overwritten, and
+    /// no layer is duplicated.
     LostAnswers,
-    /// Every read may end early or have a flipped bit: it is noticed, and read again.
+    /// Any read may be truncated or have a flipped bit. The damage is detected and the read is
+    /// retried.
     BadReads,
-    /// All coordinators lose power at once, three times: nothing that was acknowledged is lost.
+    /// All coordinators lose power at once, three times. Nothing acknowledged is lost.
     Blackouts,
-    /// Coordinators are restarted one after the other: the cluster goes on.
+    /// Coordinators restart one after the other. The cluster stays available.
     RollingRestart,
-    /// A whole locality is cut off for longer than its leases: its work waits and goes on afterwards.
+    /// A whole locality is cut off for longer than its leases. Its tasks wait and resume
+    /// afterwards.
     RegionCut,
-    /// Disks of two coordinators are full for a while: work is refused in good order.
+    /// The disks of two coordinators are full for a while. Requests are rejected cleanly.
     FullDisks,
     /// Wall clocks are wrong in both directions, and jump.
     Clocks,
-    /// Operators do nothing but pause and resume.
+    /// Operators only pause and resume jobs.
     PauseStorm,
-    /// Rows move, keys change and tables are emptied while a source whose history is a log is read: every layer is exact at its end.
+    /// Rows move, keys change and tables are truncated while a log-based source is read. Every
+    /// layer is exact at its end.
     FuzzyBase,
-    /// Columns of such a source come and go while it is read.
+    /// Columns are added and dropped while a log-based source is read.
     SchemaChanges,
     /// Coordinators are added, replaced and removed while jobs run.
     MembersChange,
-    /// Disks of coordinators and members take long for everything: elections and writes are slow, and nothing is lost.
+    /// The disks of coordinators and members are slow. Elections and writes take longer, and
+    /// nothing is lost.
     SlowDisks,
-    /// The leader dies when it has submitted the run of a schedule, before it can tell so: each run is one backup, and none is forgotten.
+    /// The leader crashes after it submits a scheduled run, before it records that. Each run
+    /// produces exactly one backup.
     Schedules,
-    /// The leader dies while it removes a chain that has expired: another one finishes it, and nothing else goes.
+    /// The leader crashes while it removes an expired chain. The next leader finishes, and removes
+    /// nothing else.
     Expiry,
-    /// Incrementals are merged, and the leader dies in the middle of it: another one goes on, and every layer restores as before.
+    /// The leader crashes during a compaction. The next leader continues, and every layer restores
+    /// as before.
     Compaction,
-    /// Each locality has a store of its own, and workers die: no byte lies in the store of another one.
+    /// Each locality has its own store, and workers crash. No data reaches another locality's
+    /// store.
     Localities,
-    /// Such a source loses its slots: chains are said to be broken, and the next full backup is exact.
+    /// A log-based source loses its slots. Its chains are reported as broken, and the next full
+    /// backup is exact.
     LostSlots,
-    /// A coordinator loses its disk, and the first that it hears of is a leader that was deposed while it was cut off: the two are no majority.
+    /// A coordinator loses its disk, and first hears from a leader that was deposed during a
+    /// partition. The two must not form a majority.
     LostDisk,
 }
 
-/// At how many seconds of the chaos.
+/// Returns an offset into the chaos stage.
 fn at(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
 impl Scenario {
-    /// Its name on the command line.
+    /// Returns the name used on the command line.
     pub(crate) fn name(self) -> String {
         self.to_possible_value()
             .map(|value| value.get_name().to_owned())
             .unwrap_or_default()
     }
 
-    /// What of a seed's parameters it needs otherwise.
+    /// Overrides the seed's parameters as the scenario requires.
     pub(crate) fn shape(self, config: Config) -> Config {
         let mut config = Config {
             scenario: Some(self),
-            // A long run stays one.
+            // Keep the duration of a long run.
             chaos: match config.chaos > at(60) {
                 true => config.chaos,
                 false => at(30),
             },
             faults: Faults::NONE,
             operators: 2,
-            // One situation each.
+            // Each scenario tests only one situation.
             local_stores: false,
             schedules: false,
             compactions: self == Self::Compaction,
-            // Enough to read and write that there is something to disturb.
+            // Use enough data that the faults hit work in progress.
             accounts: config.accounts.max(200),
             ballast: config.ballast.max(200),
             part_size: config.part_size.min(4_096),
@@ -104,7 +116,7 @@ impl Scenario {
         }
         if self == Self::Schedules {
             config.schedules = true;
-            // The minute turns in the middle of it.
+            // Let a full minute fall in the middle of the run.
             config.started = Duration::from_secs(44);
         }
         config.faults.schema_changes = self == Self::SchemaChanges;
@@ -122,7 +134,7 @@ impl Scenario {
         config
     }
 
-    /// What is done, and when, from the beginning of the chaos.
+    /// Returns the script's actions, timed from the start of the chaos stage.
     pub(crate) fn acts(self, config: &Config) -> Vec<(Duration, FaultAction)> {
         let coordinators: Vec<_> = (1..=config.coordinators).map(coordinator).collect();
         let mut acts = Vec::new();
@@ -153,7 +165,8 @@ impl Scenario {
             }
             Self::LostDisk => {
                 for turn in [4, 17] {
-                    // The second leader is cut off when the first one is back, and the one that knew of both has forgotten it.
+                    // The second leader is cut off when the first is back, and the follower that
+                    // knew both has lost its disk.
                     acts.push((
                         at(turn),
                         FaultAction::CutLeader(Duration::from_millis(5_200)),
@@ -171,7 +184,8 @@ impl Scenario {
                 acts.extend((1..=4).map(|turn| (at(6 * turn), FaultAction::CrashLeader(at(3)))));
             }
             Self::Zombie => {
-                // The worker gives up after three seconds, the leader after four: one that comes back in between, and one that comes too late.
+                // The worker gives up after three seconds, and the leader after four. Alternate
+                // between a worker that returns in between and one that returns too late.
                 acts.extend((0..9).map(|turn| {
                     let pause = Duration::from_millis(if turn % 3 == 0 { 3_900 } else { 5_000 });
                     (at(2 + 3 * turn), FaultAction::HoldBusiestWorker(pause))
@@ -185,7 +199,7 @@ impl Scenario {
                 for (host, turn) in workers.zip(1..) {
                     for round in [0, 14] {
                         acts.push((at(round + turn), FaultAction::Crash(host.clone())));
-                        // For longer than a lease: it is taken away.
+                        // Stay down for longer than a lease, so that it is revoked.
                         acts.push((at(round + turn + 5), FaultAction::Bounce(host.clone())));
                     }
                 }
@@ -252,7 +266,8 @@ impl Scenario {
         acts
     }
 
-    /// What a run must have met, or may not have met, beside what every run is judged by.
+    /// Checks the marks that this scenario requires or forbids, in addition to the checks of every
+    /// run.
     pub(crate) fn judge(self, marks: &BTreeMap<&'static str, u64>) -> Result<(), Failure> {
         let count = |what: &str| marks.get(what).copied().unwrap_or_default();
         let met = |what: &'static str| match count(what) {

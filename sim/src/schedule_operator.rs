@@ -1,5 +1,6 @@
-//! The operator who keeps schedules: makes them, and pauses, resumes, changes and runs them while everything fails. When the faults have ended, each
-//! must have a fresh backup within two of its intervals, by itself. Then it must run once more, and its backup must succeed.
+//! The operator that creates, pauses, resumes, alters and runs schedules while faults occur. After
+//! the faults end, each schedule must produce a fresh backup within two of its intervals, without
+//! help. It then runs once more, and that backup must succeed.
 
 use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_env::Env;
@@ -17,21 +18,22 @@ use crate::script::{Script, surely};
 use crate::stage::{RunProgress, Stage};
 use crate::trace;
 
-/// Between two requests, in milliseconds.
+/// The delay between two requests, in milliseconds.
 const PAUSE: std::ops::RangeInclusive<u64> = 500..=6_000;
-/// How soon the first full is due, in milliseconds.
+/// The delay before the first full backup is due, in milliseconds.
 const FIRST: std::ops::RangeInclusive<u64> = 500..=15_000;
-/// How often it is looked whether a run has begun.
+/// The interval between two polls for a new run.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// Within which a run begins that was asked for while nothing fails.
+/// The time within which a requested run must begin when there are no faults.
 const BEGINS: Duration = Duration::from_secs(60);
 const EACH_MINUTE: &str = "* * * * *";
-/// Within which a schedule has a fresh backup that is due every minute: two intervals, and what a backup takes.
+/// The time within which a schedule that is due every minute must have a fresh backup: two
+/// intervals plus the duration of a backup.
 const FRESH: Duration = Duration::from_secs(150);
-/// The state of incrementals that no full has come before.
+/// The state of an incremental schedule that has no full backup yet.
 const WAITING: &str = "Waiting for initial backup to complete";
 
-/// The operator who creates and changes schedules.
+/// The operator that creates and changes schedules.
 #[derive(Debug)]
 pub(crate) struct ScheduleOperator {
     client: GrpcClient,
@@ -42,7 +44,7 @@ pub(crate) struct ScheduleOperator {
 }
 
 impl ScheduleOperator {
-    /// With a client of all coordinators.
+    /// Creates the operator. `client` must cover all coordinators.
     pub(crate) fn new(
         client: GrpcClient,
         env: Env,
@@ -59,7 +61,7 @@ impl ScheduleOperator {
         }
     }
 
-    /// Works until the faults end. Nothing is made if the faults end before.
+    /// Runs until the faults end. Schedules that do not exist by then are not created.
     pub(crate) async fn work(mut self) -> Result<(), Failure> {
         let mut wanted = vec![(SOURCE, TIMETABLE)];
         if self.config.log_source {
@@ -91,7 +93,7 @@ impl ScheduleOperator {
         let (into, more_into) = self.config.stores_to_write(into);
         let request = v1::CreateScheduleRequest {
             label: source.to_owned(),
-            // So that an answer that was lost does no harm.
+            // Makes a retry after a lost response idempotent.
             if_not_exists: true,
             source: source.to_owned(),
             into,
@@ -151,8 +153,9 @@ impl ScheduleOperator {
     }
 }
 
-/// Nothing fails any more: each schedule has a backup of a later instant within two of its intervals, whatever has become of its chain. Those that are
-/// paused, by the operator or for a failure, go on. Incrementals whose first full was canceled wait for the next one.
+/// Checks that, after the faults end, each schedule has a newer backup within two of its intervals,
+/// whatever happened to its chain. Resumes schedules that the operator or a failure paused. Skips
+/// incremental schedules whose first full was cancelled, because they wait for the next one.
 pub(crate) async fn have_fresh_backups(script: &Script) -> Result<(), Failure> {
     let (healed, began) = (script.env.clock.now(), trace::now());
     loop {
@@ -161,12 +164,12 @@ pub(crate) async fn have_fresh_backups(script: &Script) -> Result<(), Failure> {
         for paused in all.iter().filter(|it| it.status == "PAUSED") {
             control(script, paused.id, "resume").await?;
         }
-        // The fulls are seldom due.
+        // Full schedules are rarely due.
         all.retain(|it| it.backup_type == "INCREMENTAL" && !is_later(&it.newest_backup, healed));
         if all.is_empty() {
             return Ok(());
         }
-        // Simulating time in which nothing happens costs too.
+        // Shorten long intervals, because idle time is also expensive to simulate.
         for seldom in all.iter().filter(|it| it.recurrence != EACH_MINUTE) {
             let request = v1::AlterScheduleRequest {
                 schedule: seldom.id,
@@ -190,7 +193,7 @@ fn is_later(backup: &str, than: Timestamp) -> bool {
     backup.parse().is_ok_and(|end: Timestamp| end > than)
 }
 
-/// How long it may take until all schedules have fresh backups.
+/// Returns the time allowed for all schedules to produce fresh backups.
 pub(crate) fn wait(config: &Config) -> Duration {
     match config.schedules {
         true => FRESH,
@@ -198,7 +201,8 @@ pub(crate) fn wait(config: &Config) -> Duration {
     }
 }
 
-/// Nothing fails any more: each schedule that takes fulls runs once more, and its backup succeeds. Then all are dropped, so that nothing new begins.
+/// Runs each full schedule once more after the faults end, and checks that its backup succeeds.
+/// Then drops all schedules, so that no new job starts.
 pub(crate) async fn run_each_and_drop(script: &Script) -> Result<(), Failure> {
     let all = surely(|| script.client.list_schedules()).await?.schedules;
     for schedule in all.iter().filter(|it| it.backup_type == "FULL") {
@@ -210,7 +214,7 @@ pub(crate) async fn run_each_and_drop(script: &Script) -> Result<(), Failure> {
         script.succeed(job, "scheduled backup").await?;
         script.progress.mark("schedules served");
     }
-    // Of a pair, that of the fulls takes the other along.
+    // Dropping the full schedule of a pair also drops the incremental one.
     for schedule in surely(|| script.client.list_schedules()).await?.schedules {
         control(script, schedule.id, "drop").await?;
     }
@@ -224,7 +228,7 @@ async fn control(script: &Script, schedule: u64, verb: &str) -> Result<(), Failu
     };
     let done = surely(|| async {
         match script.client.control_schedule(request.clone()).await {
-            // Its pair has taken it along.
+            // The schedule was already dropped with its pair.
             Err(fault) if verb == "drop" && fault.code == holdfast_types::ErrorCode::NotFound => {
                 Ok(())
             }
@@ -234,7 +238,7 @@ async fn control(script: &Script, schedule: u64, verb: &str) -> Result<(), Failu
     done.await
 }
 
-/// The job of the first run after the one that is known.
+/// Waits for the first run after `before`, and returns its job.
 async fn begun_after(script: &Script, before: &v1::Schedule) -> Result<u64, Failure> {
     let deadline = trace::now() + BEGINS;
     loop {

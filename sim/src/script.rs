@@ -1,5 +1,5 @@
-//! A run as its user lives it: make a cluster, fill the sources, work while everything fails, bring everything to its end when the faults
-//! have ended, and then prove that nothing was lost.
+//! The user's side of a run. It creates a cluster, fills the sources and works while faults occur.
+//! After the faults end, it finishes all jobs and proves that nothing was lost.
 
 use holdfast_client::{ClientOptions, ControlApi, Credentials, GrpcClient, v1};
 use holdfast_env::Env;
@@ -23,12 +23,12 @@ use crate::schedule_operator::{self, ScheduleOperator};
 use crate::stage::{RunProgress, Stage};
 use crate::store::SimStore;
 
-/// How often something that is waited for is looked at.
+/// The polling interval.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Attempts at something that must succeed once nothing fails any more.
+/// The maximum number of attempts at a request that must succeed without faults.
 const ATTEMPTS: u32 = 40;
 
-/// The operators that there may be.
+/// The names of the possible operators.
 const OPERATORS: [&str; 3] = ["ann", "bob", "cid"];
 
 /// A client of all coordinators. Credentials take precedence over the host's cluster key.
@@ -48,7 +48,7 @@ fn client(
     GrpcClient::new(env.clone(), &addresses, options)
 }
 
-/// Everything that the script acts with.
+/// The script's clients and shared state.
 #[derive(Debug, Clone)]
 pub(crate) struct Script {
     pub(crate) config: Config,
@@ -64,7 +64,7 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// A user with a client of all coordinators.
+    /// Creates the script, with a client of all coordinators.
     pub(crate) fn new(
         config: Config,
         env: Env,
@@ -86,7 +86,7 @@ impl Script {
         })
     }
 
-    /// The whole run.
+    /// Runs all stages.
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         self.start().await?;
         self.operators_client = self.admit_operators().await?;
@@ -173,7 +173,8 @@ impl Script {
         }
     }
 
-    /// Nothing fails yet: everything must succeed, once the processes are up.
+    /// Sets up the cluster and the sources. There are no faults yet, so every step must succeed
+    /// once the processes are up.
     async fn start(&self) -> Result<(), Failure> {
         self.progress.doing("init");
         let members = (1..=self.config.coordinators)
@@ -186,7 +187,7 @@ impl Script {
             members,
             secure: true,
         };
-        // Asked of the first alone, as an operator would.
+        // Send the request only to the first coordinator, as an operator would.
         let first = GrpcClient::new(
             self.env.clone(),
             &[coordinator_address(1)],
@@ -266,7 +267,7 @@ impl Script {
         client(&self.config, &self.env, Some(credentials)).map_err(Failure::harness)
     }
 
-    /// Registers the source whose history is a log, and the one that it is restored into.
+    /// Registers the log-based source and its restore target.
     async fn register_servers(&self) -> Result<(), Failure> {
         for source in [LOG_SOURCE, LOG_SPARE] {
             let member = |region: &&str| v1::Member {
@@ -285,7 +286,8 @@ impl Script {
         Ok(())
     }
 
-    /// Waits for the end of the faults, resumes what is paused, and waits for the end of every job; then serves fresh requests.
+    /// Waits for the faults to end, resumes paused jobs and waits for all jobs. Then checks that
+    /// new requests succeed.
     async fn converge(&self) -> Result<(), Failure> {
         while self.progress.stage() < Stage::Heal {
             tokio::time::sleep(LOOK_INTERVAL).await;
@@ -296,13 +298,13 @@ impl Script {
         };
         tokio::try_join!(work, schedule_operator::have_fresh_backups(self))?;
         schedule_operator::run_each_and_drop(self).await?;
-        // What schedules have begun meanwhile.
+        // Wait for the jobs that schedules started in the meantime.
         self.end_all().await?;
         self.progress.enter(Stage::Audit);
         Ok(())
     }
 
-    /// Resumes what is paused, and waits for the end of every job.
+    /// Resumes paused jobs and waits for every job to end.
     async fn end_all(&self) -> Result<(), Failure> {
         let operator = self.operator("eve");
         loop {
@@ -337,7 +339,8 @@ impl Script {
         }
     }
 
-    /// A fresh full, an incremental on it with history; where there are compactions one more, and both merged.
+    /// Takes a new full backup and an incremental with history. If the run has compactions, takes
+    /// another incremental and compacts the two.
     async fn serve(&self) -> Result<(), Failure> {
         use v1::submit_backup_request::Layer;
         let mut layers = vec![
@@ -408,7 +411,7 @@ impl Script {
     }
 }
 
-/// Does something that must succeed now, give or take a change of leaders.
+/// Makes a call that must succeed, retrying transient errors such as a change of leader.
 pub(crate) async fn surely<T, F>(mut call: impl FnMut() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Fault>>,

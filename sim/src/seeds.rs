@@ -1,5 +1,5 @@
-//! Many seeds, each in a process of its own: tokio's task ids and random seeds follow counters of the process, so that only a fresh one
-//! gives the same run again.
+//! Runs many seeds, each in its own process. Tokio derives task ids and random seeds from
+//! process-wide counters, so only a fresh process reproduces a run.
 
 use std::collections::VecDeque;
 use std::io::Read;
@@ -11,16 +11,17 @@ use crate::outcome::Failure;
 use crate::summary::Summary;
 use crate::variant::Variant;
 
-/// Real time that one seed may take before it is taken for wedged: many times what the slowest takes in a debug build.
+/// The real time after which a seed is considered stuck. It is many times the duration of the
+/// slowest seed in a debug build.
 const MOST_TIME: Duration = Duration::from_secs(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A range of seeds: `7` or `1..=500`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SeedRange {
-    /// The first.
+    /// The first seed.
     pub(crate) first: u64,
-    /// The last.
+    /// The last seed, inclusive.
     pub(crate) last: u64,
 }
 
@@ -46,14 +47,13 @@ impl FromStr for SeedRange {
 /// The seed and variant of one run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RunSpec {
-    /// Its seed.
     pub(crate) seed: u64,
-    /// What it is beside that.
+    /// The profile, scenario and mutant.
     pub(crate) variant: Variant,
 }
 
 impl RunSpec {
-    /// A seed as it is.
+    /// Creates a spec with the default variant.
     pub(crate) fn plain(seed: u64) -> Self {
         Self {
             seed,
@@ -61,7 +61,7 @@ impl RunSpec {
         }
     }
 
-    /// The command that does it again.
+    /// Returns the command that reproduces the run.
     pub(crate) fn reproduction(self) -> String {
         let words = [
             "cargo xtask sim run --seed".to_owned(),
@@ -83,8 +83,9 @@ struct RunProcess {
     started: Instant,
 }
 
-/// Runs seeds, `jobs` at once. What went well is told as it ends. Stops at the first failure, whose output is shown, or goes on; gives the
-/// failures with their exit codes.
+/// Runs seeds, `jobs` at a time, and calls `well` for each success. Shows the output of a failure,
+/// and stops at the first one unless `keep_going` is set. Returns the failures with their exit
+/// codes.
 pub(crate) fn run(
     orders: Vec<RunSpec>,
     jobs: usize,
@@ -148,8 +149,8 @@ fn spawn(order: RunSpec) -> std::io::Result<Child> {
         .spawn()
 }
 
-/// What a child that has ended said, or the exit code of one that failed, or was ended because it took too long. A run without trace says
-/// one line, which a pipe holds.
+/// Polls a child, and kills it if it takes too long. Returns its summary, or its exit code if it
+/// failed. A run without a trace prints one line, which fits in the pipe's buffer.
 fn finished(running: &mut RunProcess) -> Option<Result<Summary, u8>> {
     let harness = Failure::harness("").exit_code();
     let seed = running.order.seed;
@@ -183,7 +184,7 @@ fn finished(running: &mut RunProcess) -> Option<Result<Summary, u8>> {
     }))
 }
 
-/// The seeds of a file: one a line, anything after it is a remark.
+/// Parses a file with one seed per line. The rest of each line is a comment.
 pub(crate) fn in_file(text: &str) -> Result<Vec<u64>, Failure> {
     text.lines()
         .map(str::trim)

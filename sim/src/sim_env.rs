@@ -1,4 +1,4 @@
-//! The simulated side of [`holdfast_env::Env`]: what a process sees as the outside.
+//! The simulated implementation of [`holdfast_env::Env`], a process's view of the outside world.
 
 mod clock;
 mod compute;
@@ -16,7 +16,7 @@ use net::SimNet;
 use std::sync::Arc;
 use traced::Traced;
 
-/// One life of one host: the outside as it sees it from its start to its crash.
+/// Creates the environment for one incarnation of a host, from its start to its crash.
 pub(crate) fn env(
     host: &str,
     seed: u64,

@@ -1,5 +1,6 @@
-//! Judges every command that a coordinator applies by what the state was before it. All of them apply the same commands, so the first one to
-//! apply a command is judged, and the others by their digests (R5).
+//! Checks every applied command against the ledger's previous state. All coordinators apply the
+//! same commands, so only the first to apply each one is checked. The others are compared by digest
+//! (R5).
 
 use holdfast_ledger::invariants::{Violation, Witness};
 use holdfast_ledger::{Action, Command, Job, Ledger, LogPosition, Outcome, Report, ReportOutcome};
@@ -15,23 +16,22 @@ use crate::trace;
 /// The state behind [`StepChecker`].
 #[derive(Debug)]
 struct StepCheckerState {
-    /// The last command that was judged, and the state after it.
+    /// The index of the last checked command. `witness` is the state after it.
     index: u64,
     witness: Witness,
     violation: Option<Violation>,
     judged: u64,
-    /// Runs of schedules that were submitted.
+    /// The number of submitted scheduled runs.
     runs: u64,
     latencies: Latencies,
     sim_store: SimStore,
 }
 
-/// Checks the ledger after each applied command. Clones share what was seen.
+/// Checks the ledger after each applied command. Clones share the state.
 #[derive(Debug, Clone)]
 pub(crate) struct StepChecker(Arc<Mutex<StepCheckerState>>);
 
 impl StepChecker {
-    /// Nothing was seen yet.
     pub(crate) fn new(sim_store: SimStore) -> Self {
         Self(Arc::new(Mutex::new(StepCheckerState {
             index: 0,
@@ -44,7 +44,7 @@ impl StepChecker {
         })))
     }
 
-    /// A coordinator has applied a command.
+    /// Checks a command that a coordinator has applied.
     pub(crate) fn applied(
         &self,
         position: LogPosition,
@@ -78,7 +78,7 @@ impl StepChecker {
         shared.witness = Witness::of(after);
     }
 
-    /// What was broken first, if anything was.
+    /// Returns the first violation, if any.
     pub(crate) fn violation(&self) -> Option<Failure> {
         let shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let violation = shared.violation.as_ref()?;
@@ -87,24 +87,24 @@ impl StepChecker {
         Some(Failure::safety(id, sentence, seen))
     }
 
-    /// How often a run of a schedule was submitted.
+    /// Returns the number of submitted scheduled runs.
     pub(crate) fn runs_submitted(&self) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).runs
     }
 
-    /// How long checkpoints took from the moment when their objects were durable.
+    /// Returns the delays between a checkpoint's objects becoming durable and its commit.
     pub(crate) fn latencies(&self) -> Latencies {
         let shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         shared.latencies.clone()
     }
 
-    /// Commands that were judged.
+    /// Returns the number of checked commands.
     pub(crate) fn judged(&self) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).judged
     }
 }
 
-/// The directories that jobs which rest would write to.
+/// Returns the data directories of paused backups.
 fn resting(ledger: &Ledger) -> BTreeSet<String> {
     let paused = ledger.jobs().filter(|job| job.state() == JobState::Paused);
     let directories = |job: &Job| match job.spec().as_ref() {

@@ -1,5 +1,6 @@
-//! The object store that all hosts share. It never loses what it acknowledged; everything else it may do: reject, be slow, do what it was
-//! asked and lose the answer. It remembers the content of every key that was ever put, and notes when one is put again with another.
+//! The object store that all hosts share. It never loses an acknowledged write. It may reject a
+//! request, delay it, or execute it and lose the response. It remembers the content of every key
+//! ever written, and detects a second write with different content.
 
 mod bucket;
 mod host_stores;
@@ -24,31 +25,32 @@ use crate::mutant::Mutant;
 use crate::trace;
 pub(crate) use host_stores::HostStores;
 
-/// How long a worker that is told to stop waits for a write under way, as `worker/src/bounds.rs` says. What is given up then may still arrive.
+/// The time that a stopping worker waits for a write in flight, as in `worker/src/bounds.rs`. A
+/// write that it abandons may still arrive.
 const STOP_DRAIN: Duration = Duration::from_secs(10);
 
-/// How long a request waits that is held: longer than its deadline.
+/// The delay of a held request. It exceeds the request's deadline.
 const HOLD: Duration = Duration::from_secs(13);
 
-/// How often one object is damaged on its way, in a whole run: readers ask three times.
+/// The maximum number of damaged reads of one object in a run. Readers make three attempts.
 const MOST_DAMAGES: u32 = 2;
 
 /// How the store misbehaves.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(crate) struct StoreFaults {
-    /// Part of the requests that are rejected without effect.
+    /// The fraction of requests that are rejected without effect.
     pub(crate) reject: f64,
-    /// Part of the changes that take effect, and whose answer is lost.
+    /// The fraction of changes that take effect but lose their response.
     pub(crate) lose_answer: f64,
-    /// Part of the pieces of answers after which an answer ends early, or breaks off.
+    /// The fraction of response chunks at which the response is truncated or interrupted.
     pub(crate) cut_read: f64,
-    /// Part of the pieces of answers in which a bit is flipped.
+    /// The fraction of response chunks that have a flipped bit.
     pub(crate) flip: f64,
-    /// Part of the requests that are served only after [`HOLD`].
+    /// The fraction of requests that are served only after [`HOLD`].
     pub(crate) hold: f64,
-    /// Requests a second beyond which all are rejected.
+    /// The rate limit, in requests per second. Excess requests are rejected.
     pub(crate) throttle: Option<u32>,
-    /// The longest that a request waits.
+    /// The maximum latency of a request.
     pub(crate) delay: Duration,
 }
 
@@ -56,37 +58,37 @@ pub(crate) struct StoreFaults {
 #[derive(Debug)]
 struct StoreState {
     buckets: BTreeMap<String, Arc<InMemory>>,
-    /// What was ever put under a key.
+    /// The fingerprint of every key that was ever written.
     history: BTreeMap<String, u64>,
     faults: StoreFaults,
     rng: StdRng,
-    /// What C2 forbids, when it happened.
+    /// The violations of C2.
     overwrites: Vec<String>,
-    /// The localities that have stores of their own.
+    /// The localities that have their own store.
     tiers: Vec<&'static str>,
-    /// Objects of data in those stores.
+    /// The number of data objects written to those stores.
     local_puts: u64,
-    /// Data in the store of another locality.
+    /// Data objects written to another locality's store.
     strays: Vec<String>,
-    /// Directories that jobs which rest write to.
+    /// The data directories of paused jobs.
     resting: BTreeSet<String>,
-    /// Objects that were written for a job that rests.
+    /// Objects that were written for a paused job.
     late: Vec<String>,
-    /// When each object of data was put first, by its name.
+    /// The time at which each data object was first stored, by name.
     put_at: BTreeMap<String, Duration>,
-    /// When each object of data was first on its way.
+    /// The time at which each data object was first sent.
     begun: BTreeMap<String, Duration>,
-    /// Manifests that are there.
+    /// The manifests that exist.
     manifests: BTreeSet<String>,
-    /// Requests on their way.
+    /// The puts in flight.
     sent: Vec<PendingPut>,
     sent_ever: u64,
     puts: u64,
     deletions: u64,
-    /// The second that is running, and the requests in it.
+    /// The current second and its request count.
     second: (u64, u32),
     injected: BTreeMap<&'static str, u64>,
-    /// How often an object was damaged on its way.
+    /// The number of damaged reads of each object.
     damages: BTreeMap<String, u32>,
     mutant: Option<Mutant>,
 }
@@ -96,7 +98,7 @@ struct StoreState {
 pub(crate) struct SimStore(Arc<Mutex<StoreState>>);
 
 impl SimStore {
-    /// An empty store without faults.
+    /// Creates an empty store without faults.
     pub(crate) fn new(seed: u64, mutant: Option<Mutant>) -> Self {
         Self(Arc::new(Mutex::new(StoreState {
             buckets: BTreeMap::new(),
@@ -127,42 +129,44 @@ impl SimStore {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on it misbehaves like this.
+    /// Sets the store's faults.
     pub(crate) fn set_faults(&self, faults: StoreFaults) {
         self.lock().faults = faults;
     }
 
-    /// Keys that were put twice with different bytes, or were asked to be overwritten.
+    /// Returns the keys that were written twice with different bytes, or with a request that
+    /// allowed overwriting.
     pub(crate) fn overwrites(&self) -> Vec<String> {
         self.lock().overwrites.clone()
     }
 
-    /// Data of these localities belongs into stores of their own.
+    /// Sets the localities whose data belongs in their own store.
     pub(crate) fn set_tiers(&self, tiers: &[&'static str]) {
         self.lock().tiers = tiers.to_vec();
     }
 
-    /// Objects of data that were written into stores of localities.
+    /// Returns the number of data objects written to the stores of localities.
     pub(crate) fn local_puts(&self) -> u64 {
         self.lock().local_puts
     }
 
-    /// Data that was written into the store of another locality.
+    /// Returns the data objects written to another locality's store.
     pub(crate) fn strays(&self) -> Vec<String> {
         self.lock().strays.clone()
     }
 
-    /// The directories, as `place/path/data/`, of all jobs that rest now: nothing is written there until they go on.
+    /// Sets the directories of all paused jobs, as `place/path/data/`. Nothing may be written there
+    /// until the job resumes.
     pub(crate) fn rest(&self, resting: BTreeSet<String>) {
         self.lock().resting = resting;
     }
 
-    /// Objects that were written for a job that rests.
+    /// Returns the objects that were written for a paused job.
     pub(crate) fn late(&self) -> Vec<String> {
         self.lock().late.clone()
     }
 
-    /// A put is on its way: from here on it takes effect whatever becomes of the process that has sent it.
+    /// Queues a put. From now on it takes effect even if the sender crashes.
     fn send(
         &self,
         bucket: &Bucket,
@@ -187,7 +191,7 @@ impl SimStore {
         receiver
     }
 
-    /// What is due by now takes effect, in the order in which it arrives.
+    /// Applies the puts that are due, in order of arrival.
     pub(crate) fn arrive(&self, now: Duration) {
         let mut arrived: Vec<PendingPut> = {
             let mut shared = self.lock();
@@ -200,7 +204,7 @@ impl SimStore {
         for sent in arrived {
             let bucket = &sent.bucket;
             let put = bucket.put_now(&sent.location, sent.payload, sent.options);
-            // A store in memory does everything at once.
+            // An in-memory store completes every request immediately.
             let result = put.now_or_never().unwrap_or_else(|| Err(refused("put")));
             if sent.answer.send(result).is_err() {
                 let class = "took effect, nobody waits";
@@ -209,28 +213,28 @@ impl SimStore {
         }
     }
 
-    /// When an object of data of this name was put.
+    /// Returns the time at which the data object `name` was stored.
     pub(crate) fn put_at(&self, name: &str) -> Option<Duration> {
         self.lock().put_at.get(name).copied()
     }
 
-    /// The manifests that are there, as `place/path/MANIFEST`.
+    /// Returns the existing manifests, as `place/path/MANIFEST`.
     pub(crate) fn manifests(&self) -> BTreeSet<String> {
         self.lock().manifests.clone()
     }
 
-    /// Puts that took effect, and deletions.
+    /// Returns the numbers of applied puts and deletions.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let shared = self.lock();
         (shared.puts, shared.deletions)
     }
 
-    /// What went wrong with requests, by class.
+    /// Returns the number of injected faults of each class.
     pub(crate) fn injected(&self) -> BTreeMap<&'static str, u64> {
         self.lock().injected.clone()
     }
 
-    /// The keys of a bucket, in order.
+    /// Returns a bucket's keys, sorted.
     pub(crate) async fn keys(&self, place: &str) -> Vec<String> {
         let objects = self.lock().buckets.get(place).cloned();
         let mut keys = Vec::new();
@@ -244,7 +248,7 @@ impl SimStore {
         keys
     }
 
-    /// The access to the store of one life of a host.
+    /// Creates the store access for one incarnation of a host.
     pub(crate) fn provider(&self, host: &str) -> Arc<HostStores> {
         Arc::new(HostStores {
             sim_store: self.clone(),
@@ -255,20 +259,21 @@ impl SimStore {
 }
 
 impl StoreState {
-    /// How long a request takes.
+    /// Draws a request's latency.
     fn delay(&mut self) -> Duration {
         let longest = u64::try_from(self.faults.delay.as_millis()).unwrap_or(u64::MAX);
         Duration::from_millis(self.rng.random_range(0..=longest))
     }
 
-    /// Whether an object may be damaged on its way once more: one that is damaged whenever it is read cannot be told from a damaged object.
+    /// Whether another read of this object may be damaged. If every read were, the object itself
+    /// would appear corrupt.
     fn may_damage(&mut self, path: &str) -> bool {
         let count = self.damages.entry(path.to_owned()).or_default();
         *count += 1;
         *count <= MOST_DAMAGES
     }
 
-    /// What happens to a request or a piece of an answer, and how that is called.
+    /// Draws the fault for a request or a response chunk. Returns it with the name of its class.
     fn draw(&mut self, operation: StoreOp, path: &str) -> (Injection, Option<&'static str>) {
         let faults = self.faults;
         let at_once = |fault, class| {
@@ -303,7 +308,7 @@ impl StoreState {
             }
         }
         let mut delay = match operation {
-            // It takes its time on the other side: see [`SimStore::send`].
+            // A put is delayed on the store's side: see [`SimStore::send`].
             StoreOp::Put => Duration::ZERO,
             _ => self.delay(),
         };
@@ -323,7 +328,7 @@ impl StoreState {
     }
 }
 
-/// A request to put an object that is on its way.
+/// A put in flight.
 struct PendingPut {
     due: Duration,
     number: u64,
@@ -365,7 +370,7 @@ mod tests {
             .block_on(future)
     }
 
-    /// Puts an object; it arrives at once.
+    /// Puts an object and applies the put immediately.
     async fn create(
         sim_store: &SimStore,
         store: &dyn ObjectStore,

@@ -1,4 +1,4 @@
-//! What runs amounted to, for people and for programs.
+//! Summaries of runs, as text and as JSON.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -7,7 +7,7 @@ use std::fmt;
 
 use crate::world::RunReport;
 
-/// What one run amounted to.
+/// The summary of one run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Summary {
     seed: u64,
@@ -35,7 +35,7 @@ fn listed(map: &BTreeMap<String, u64>) -> String {
     words.join(", ")
 }
 
-/// CPU seconds that this thread has used; zero where the system does not say.
+/// Returns this thread's CPU time in seconds, or zero if the system does not report it.
 fn cpu_seconds() -> f64 {
     let nanos = std::fs::read_to_string("/proc/thread-self/schedstat")
         .ok()
@@ -44,7 +44,7 @@ fn cpu_seconds() -> f64 {
 }
 
 impl Summary {
-    /// Of a run that went well. Called on the world's thread.
+    /// Summarises a successful run. Must be called on the simulation thread.
     pub(crate) fn new(seed: u64, run: &RunReport, events: u64, hash: u64) -> Self {
         Self {
             seed,
@@ -65,17 +65,17 @@ impl Summary {
         }
     }
 
-    /// As one line of JSON.
+    /// Encodes the summary as one line of JSON.
     pub(crate) fn json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// From a line of JSON.
+    /// Decodes a summary from a line of JSON.
     pub(crate) fn from_json(line: &str) -> Option<Self> {
         serde_json::from_str(line).ok()
     }
 
-    /// All of it that is the same whenever the seed is run.
+    /// Formats the deterministic part of the summary.
     pub(crate) fn simulated(&self) -> String {
         let latencies: Vec<_> = self
             .latencies
@@ -103,7 +103,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// What many runs amounted to.
+/// The totals of many runs.
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
     runs: u64,
@@ -129,13 +129,13 @@ impl Totals {
         }
     }
 
-    /// Marks that no run reached.
+    /// Returns the marks that no run reached.
     fn missed(&self) -> Vec<&str> {
         let never = self.marks.iter().filter(|(_, count)| **count == 0);
         never.map(|(mark, _)| mark.as_str()).collect()
     }
 
-    /// As one line of JSON.
+    /// Encodes the totals as one line of JSON.
     pub(crate) fn json(&self, real_seconds: f64) -> String {
         json!({
             "runs": self.runs,

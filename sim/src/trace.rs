@@ -1,7 +1,8 @@
-//! What happened, in order: one line an event, stamped with simulated time and a number.
+//! The event trace: one line per event, stamped with simulated time and a sequence number.
 //!
-//! Lines are folded into a hash as they come, so two runs can be compared by one number; with echo they also go to stdout, so that
-//! `meta` can compare them line by line; and the last ones are kept, to show what led to a failure.
+//! Lines are hashed as they are recorded, so one number is enough to compare two runs. With echo
+//! they also go to stdout, so that `meta` can compare them line by line. The last lines are kept to
+//! show what led to a failure.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use crate::libc_override;
 
-/// How many of the last events a failure shows.
+/// The number of recent events that a failure report shows.
 const KEPT: usize = 200;
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
@@ -35,7 +36,7 @@ thread_local! {
     };
 }
 
-/// Simulated time: a host's own inside of one, the driver's otherwise.
+/// Returns the simulated time: the host's time inside a host, and the driver's otherwise.
 pub(crate) fn now() -> Duration {
     if turmoil::in_simulation() {
         turmoil::sim_elapsed().unwrap_or_else(libc_override::elapsed)
@@ -44,12 +45,12 @@ pub(crate) fn now() -> Duration {
     }
 }
 
-/// From now on every line of this thread also goes to stdout.
+/// Starts echoing this thread's trace to stdout.
 pub(crate) fn echo() {
     TRACE.with_borrow_mut(|trace| trace.echo = Some(BufWriter::new(std::io::stdout())));
 }
 
-/// Whether lines go to stdout, which is when details are worth making.
+/// Whether lines go to stdout. Details are only worth recording if they do.
 pub(crate) fn is_echoed() -> bool {
     TRACE.with_borrow(|trace| trace.echo.is_some())
 }
@@ -57,7 +58,7 @@ pub(crate) fn is_echoed() -> bool {
 /// Records an event.
 pub(crate) fn event(host: &str, what: fmt::Arguments<'_>) {
     let now = now();
-    // A panic hook may come here while a line is being recorded: it must not panic again.
+    // A panic hook may call this while a line is being recorded, and must not panic again.
     TRACE.with(|trace| {
         if let Ok(mut trace) = trace.try_borrow_mut() {
             trace.record(now, host, what);
@@ -65,12 +66,12 @@ pub(crate) fn event(host: &str, what: fmt::Arguments<'_>) {
     });
 }
 
-/// Number of events so far, and the hash over them.
+/// Returns the number of events so far, and their hash.
 pub(crate) fn summary() -> (u64, u64) {
     TRACE.with_borrow(|trace| (trace.events, trace.hash))
 }
 
-/// The last events, oldest first.
+/// Returns the last events, oldest first.
 pub(crate) fn last() -> Vec<String> {
     TRACE.with(|trace| {
         trace
@@ -80,12 +81,12 @@ pub(crate) fn last() -> Vec<String> {
     })
 }
 
-/// Keeps lines that say how everything stands, for the report of a failure.
+/// Stores a description of the simulation's state for the failure report.
 pub(crate) fn show(lines: Vec<String>) {
     STANDING.with_borrow_mut(|standing| *standing = lines);
 }
 
-/// How everything stood.
+/// Returns the stored description of the simulation's state.
 pub(crate) fn standing() -> Vec<String> {
     STANDING.with(|standing| {
         standing
@@ -95,19 +96,19 @@ pub(crate) fn standing() -> Vec<String> {
     })
 }
 
-/// Writes out what is buffered.
+/// Flushes the echoed lines.
 pub(crate) fn flush() {
     TRACE.with(|trace| {
         if let Ok(mut trace) = trace.try_borrow_mut()
             && let Some(echo) = &mut trace.echo
         {
-            // Whoever reads us is gone: there is nobody to tell.
+            // If the reader has gone, there is nowhere to report the error.
             let _ = echo.flush();
         }
     });
 }
 
-/// FNV-1a of some bytes, going on from `hash`.
+/// Continues the FNV-1a hash `hash` over `bytes`.
 fn fold(mut hash: u64, bytes: &[u8]) -> u64 {
     for byte in bytes {
         hash = (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
@@ -115,7 +116,7 @@ fn fold(mut hash: u64, bytes: &[u8]) -> u64 {
     hash
 }
 
-/// A short name for some bytes.
+/// Returns a 64-bit hash of `bytes`.
 pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
     fold(FNV_OFFSET, bytes)
 }

@@ -1,4 +1,5 @@
-//! What a run is beside its seed: a profile, a script, a mutant. Handed on to the process of each seed as it was said.
+//! The options of a run other than its seed: profile, scenario and mutant. They are passed
+//! unchanged to each seed's process.
 
 use clap::{Args, ValueEnum};
 
@@ -7,12 +8,12 @@ use crate::mutant::Mutant;
 use crate::scenario::Scenario;
 use std::time::Duration;
 
-/// Which faults there are.
+/// The set of faults in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Profile {
-    /// Each class is on or off, as the seed says.
+    /// The seed turns each class on or off.
     Swarm,
-    /// None.
+    /// No faults.
     Calm,
     /// All classes, one fault after the other.
     Storm,
@@ -22,25 +23,25 @@ pub(crate) enum Profile {
     Processes,
     /// Only the object store fails.
     Store,
-    /// As the seed says, for five minutes.
+    /// The seed's faults, for five minutes.
     Long,
 }
 
-/// What a run is beside its seed.
+/// The options of a run other than its seed.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Variant {
-    /// Which faults there are
+    /// Set of faults to inject
     #[arg(long, value_enum, default_value_t = Profile::Swarm)]
     pub(crate) profile: Profile,
-    /// A script of faults in the place of drawn ones
+    /// Script to run instead of random faults
     #[arg(long, value_enum)]
     pub(crate) scenario: Option<Scenario>,
-    /// Break a promise of the world: the run must fail
+    /// Break a guarantee on purpose; the run must fail
     #[arg(long, value_enum)]
     pub(crate) mutant: Option<Mutant>,
 }
 
-/// Coordinators that wait to be added, where members change.
+/// The number of spare coordinators in runs with membership changes.
 const SPARES: u64 = 2;
 
 fn name_of(value: &impl ValueEnum) -> String {
@@ -51,14 +52,14 @@ fn name_of(value: &impl ValueEnum) -> String {
 }
 
 impl Variant {
-    /// As a seed is without further words.
+    /// The default variant.
     pub(crate) const PLAIN: Self = Self {
         profile: Profile::Swarm,
         scenario: None,
         mutant: None,
     };
 
-    /// The words on the command line that say it.
+    /// Returns the command-line arguments that select this variant.
     pub(crate) fn arguments(self) -> Vec<String> {
         let mut words = Vec::new();
         if self.profile != Profile::Swarm {
@@ -75,7 +76,7 @@ impl Variant {
         words
     }
 
-    /// The parameters of a run.
+    /// Returns the parameters of a run with this seed.
     pub(crate) fn config(self, seed: u64) -> Config {
         let drawn = Config {
             mutant: self.mutant,

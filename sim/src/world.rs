@@ -1,4 +1,5 @@
-//! The simulated world: hosts, their disks, the network between them, and the driver that turns time, breaks things, and looks.
+//! The simulated world: hosts, their disks and the network. Its driver advances time, injects
+//! faults and checks invariants.
 
 mod coordinators;
 mod failure_report;
@@ -44,21 +45,23 @@ use coordinators::{CoordinatorHost, newest_first};
 use hosts::Host;
 use moments::PastTriggers;
 
-/// The invariant of `docs/INVARIANTS.md` that the bounds of the stages are.
+/// The invariant in `docs/INVARIANTS.md` that the stages' time limits enforce.
 const ENDS_IN_TIME: &str = "L1";
 
-/// Simulated time between two looks at the coordinators.
+/// The simulated time between two checks of the coordinators.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Simulated time that each stage may take.
 const START_BOUND: Duration = Duration::from_secs(60);
 const HEAL_BOUND: Duration = Duration::from_secs(240);
 const AUDIT_BOUND: Duration = Duration::from_secs(900);
-/// Until the catalogue knows what the collections hold: a sweep that looks for a manifest waits first.
+/// The time allowed for the catalogue to match the collections. A sweep waits before it checks for
+/// a manifest.
 const CATALOGUE_BOUND: Duration = Duration::from_secs(60);
-/// The sentence of C7.
+/// The text of invariant C7.
 const CATALOGUED: &str =
     "a layer's manifest is in its collection exactly when the catalogue names the layer";
-/// Segments that may wait for a host: above what any of them is ever sent at once.
+/// The maximum number of queued segments for a host. It exceeds the largest burst that any host
+/// receives.
 const TCP_CAPACITY: usize = 4096;
 
 /// The results of a run.
@@ -66,11 +69,11 @@ const TCP_CAPACITY: usize = 4096;
 pub(crate) struct RunReport {
     /// Simulated time.
     pub(crate) elapsed: Duration,
-    /// What was counted.
+    /// The count of each mark.
     pub(crate) marks: BTreeMap<&'static str, u64>,
     /// Faults by class.
     pub(crate) faults: BTreeMap<&'static str, u64>,
-    /// How long things took.
+    /// The recorded durations.
     pub(crate) latencies: Latencies,
 }
 
@@ -85,14 +88,14 @@ struct World<'a> {
     injector: Option<FaultInjector>,
     progress: RunProgress,
     sim_store: SimStore,
-    /// Servers whose history is a log, by address.
+    /// The log-based servers, by address.
     servers: BTreeMap<String, ModelServer>,
     rng: StdRng,
-    /// When the present stage began.
+    /// When the current stage began.
     since: Duration,
-    /// What scripts struck at, that wait for a moment.
+    /// The events that have already triggered a scripted fault.
     triggers: PastTriggers,
-    /// Since when nobody leads, if nobody does.
+    /// The start of the current period without a leader, if any.
     leaderless: Option<Duration>,
 }
 
@@ -134,7 +137,7 @@ pub(crate) fn run(config: &Config) -> Result<RunReport, Failure> {
     if result.is_err() {
         trace::show(world.failure_report());
     }
-    // Nothing of this world is worth taking down in order.
+    // An orderly teardown is not worth its cost.
     std::mem::forget(world);
     result.map(|()| report)
 }
@@ -227,7 +230,7 @@ impl World<'_> {
         world
     }
 
-    /// The clients: the user with the script, and a teller at each member.
+    /// Starts the clients: the user's script, and a teller for each member.
     fn start_clients(&mut self, key: ClusterKey) {
         let host = Host::new(
             USER,
@@ -276,7 +279,8 @@ impl World<'_> {
         }
     }
 
-    /// The applications of servers whose history is a log. They use no network, so one host is enough for all: every host costs in every tick.
+    /// Starts the workloads of the log-based servers. They use no network and share one host,
+    /// because each host adds cost to every tick.
     fn start_workloads(&mut self) {
         let mut start_workloads = Vec::new();
         for region in self.config.members.clone() {
@@ -298,7 +302,7 @@ impl World<'_> {
         });
     }
 
-    /// Turns time until the run is over.
+    /// Advances time until the run is over.
     fn drive(&mut self) -> Result<(), Failure> {
         let mut next_look = Duration::ZERO;
         let mut stage = Stage::Start;
@@ -322,7 +326,7 @@ impl World<'_> {
                 stage = self.progress.stage();
                 self.since = now;
                 if stage == Stage::Audit {
-                    // What is judged now is what is there, not how fast it is read.
+                    // The audit checks the stored data, not the speed of reading it.
                     self.sim_store.set_faults(StoreFaults::default());
                 }
             }
@@ -389,7 +393,7 @@ impl World<'_> {
         }
     }
 
-    /// What the collections hold and the catalogue does not name, or the other way round.
+    /// Describes a layer that is in a collection but not in the catalogue, or the reverse.
     fn catalogue_gap(&self) -> Option<String> {
         let manifests = self.sim_store.manifests();
         let newest = newest_first(&self.coordinators).into_iter().next()?;
@@ -408,7 +412,7 @@ impl World<'_> {
         })
     }
 
-    /// How long nobody leads, once somebody did.
+    /// Measures periods without a leader, after the first election.
     fn time_failover(&mut self, one_leads: bool) {
         let now = self.sim.elapsed();
         if one_leads {
@@ -476,7 +480,7 @@ fn fault_hosts(config: &Config, hosts: &BTreeMap<String, Host>) -> Hosts {
     }
 }
 
-/// An outside for a host's present life.
+/// Creates the environment for a host's current incarnation.
 fn outside(host: &Host) -> holdfast_env::Env {
     let disk: Arc<dyn Disk> = match host.mutant() {
         Some(Mutant::LyingDisk) => Arc::new(LyingDisk(host.disk())),

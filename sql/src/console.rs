@@ -1,4 +1,4 @@
-//! Statements without a wire in between: what the `holdfast sql` command runs.
+//! Runs statements without the wire protocol, for the `holdfast sql` command.
 
 use std::sync::Arc;
 
@@ -15,39 +15,39 @@ use crate::syntax::ast::Statement;
 use crate::syntax::parse;
 use crate::times::show_interval;
 
-/// Notices that wait to be told.
+/// The capacity of the notice queue.
 const NOTICES: usize = 16;
 
-/// Jobs that have ended and were not told of yet: a statement waits for one.
+/// The capacity of the queue of ended jobs. A statement waits for only one job.
 const ENDED_JOBS: usize = 1;
 
-/// What statements tell.
+/// The output of statements.
 #[derive(Debug, Clone, PartialEq)]
 pub enum SqlEvent {
-    /// Something beside a result.
+    /// A message that accompanies a result.
     Notice {
-        /// What.
+        /// The message text.
         message: String,
-        /// What to do about it.
+        /// The suggested action.
         hint: Option<String>,
     },
-    /// The rows of a statement; `None` is NULL.
+    /// The rows of a statement. `None` is NULL.
     Rows {
         /// The columns' names.
         columns: Vec<String>,
-        /// The rows, as texts.
+        /// The rows, as text.
         rows: Vec<Vec<Option<String>>>,
     },
-    /// A statement without rows is done.
+    /// A statement that returns no rows has completed.
     Done {
-        /// Its command tag: `PAUSE JOBS 1`.
+        /// The command tag, such as `PAUSE JOBS 1`.
         tag: String,
     },
-    /// The job that a statement has waited for is over. What the statement gives comes after this, be it an error.
+    /// The job that a statement waited for has ended. The statement's result or error follows.
     JobEnded(Box<v1::Job>),
 }
 
-/// A session without a wire.
+/// A SQL session without the wire protocol.
 #[derive(Debug)]
 pub struct SqlConsole {
     executor: Executor,
@@ -56,7 +56,8 @@ pub struct SqlConsole {
 }
 
 impl SqlConsole {
-    /// A session whose default source is `source`; with an empty one statements must name theirs, unless there is only one.
+    /// Creates a session with `source` as its default source. If that is empty, statements must
+    /// name a source unless only one exists.
     pub fn new(api: Arc<dyn ControlApi>, env: Env, source: &str) -> Self {
         let (sender, ended_jobs) = mpsc::channel(ENDED_JOBS);
         Self {
@@ -71,10 +72,11 @@ impl SqlConsole {
         self.session.user = name;
     }
 
-    /// Performs all statements of a text, up to the first that fails. A wait that is cancelled leaves its job alone.
+    /// Runs the statements in `sql`, stopping at the first failure. Cancelling a wait does not
+    /// affect its job.
     ///
     /// # Errors
-    /// A statement cannot be read or done.
+    /// If a statement cannot be parsed or executed.
     pub async fn run(
         &mut self,
         sql: &str,
@@ -157,7 +159,7 @@ fn shown(zone: &Zone, value: Value) -> Option<String> {
     })
 }
 
-/// The error as all other commands show theirs.
+/// Converts the error to the form that all other commands use.
 fn fault(error: SqlError) -> Fault {
     use crate::error::state as sql;
     let code = match error.state {
@@ -209,7 +211,7 @@ mod tests {
         let fault = console
             .run(sql, &cancelled, |event| events.push(event))
             .await;
-        // The text is read as a whole before anything is done.
+        // The whole text is parsed before anything runs.
         assert!(events.is_empty());
         let fault = fault.expect_err("a typing error");
         assert_eq!(fault.code, ErrorCode::InvalidArgument);

@@ -5,7 +5,7 @@ use holdfast_types::{ErrorCode, Fault};
 /// A SQLSTATE: five characters.
 pub(crate) type SqlState = &'static str;
 
-/// The SQLSTATEs that are used, by PostgreSQL's names.
+/// The SQLSTATEs in use, under PostgreSQL's names.
 pub(crate) mod state {
     use super::SqlState;
 
@@ -50,18 +50,18 @@ pub(crate) mod state {
     pub(crate) const DATA_CORRUPTED: SqlState = "XX001";
 }
 
-/// What went wrong with a statement.
+/// The error of a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SqlError {
-    /// What kind of error it is, as a program reads it.
+    /// The machine-readable kind of error.
     pub(crate) state: SqlState,
-    /// What is wrong with what.
+    /// The primary message.
     pub(crate) message: String,
-    /// More of it.
+    /// Additional detail.
     pub(crate) detail: Option<String>,
-    /// The way out.
+    /// The suggested remedy.
     pub(crate) hint: Option<String>,
-    /// Which character of what was typed it is about, counted from 1.
+    /// The position in the statement text, in characters counted from 1.
     pub(crate) position: Option<usize>,
 }
 
@@ -74,7 +74,6 @@ impl std::fmt::Display for SqlError {
 impl std::error::Error for SqlError {}
 
 impl SqlError {
-    /// An error of this kind.
     pub(crate) fn new(state: SqlState, message: impl Into<String>) -> Self {
         Self {
             state,
@@ -85,12 +84,12 @@ impl SqlError {
         }
     }
 
-    /// Something that is not SQL as it is spoken here.
+    /// Creates a syntax error.
     pub(crate) fn syntax(message: impl Into<String>) -> Self {
         Self::new(state::SYNTAX_ERROR, message)
     }
 
-    /// Something that is understood, and not done. The message says so.
+    /// Creates an error for valid syntax that is not supported yet. The message says so.
     pub(crate) fn unsupported(what: impl std::fmt::Display) -> Self {
         Self::new(
             state::FEATURE_NOT_SUPPORTED,
@@ -98,7 +97,7 @@ impl SqlError {
         )
     }
 
-    /// Something that has no meaning here, and why.
+    /// Creates an error for a feature that does not apply to Holdfast. `what` gives the reason.
     pub(crate) fn meaningless(what: impl Into<String>) -> Self {
         Self::new(state::FEATURE_NOT_SUPPORTED, what)
     }
@@ -115,7 +114,7 @@ impl SqlError {
         self
     }
 
-    /// Points at a byte of the text.
+    /// Sets the position from a byte offset into `sql`.
     #[must_use]
     pub(crate) fn at(mut self, sql: &str, byte: usize) -> Self {
         let before = sql.get(..byte).unwrap_or(sql);
@@ -136,7 +135,8 @@ impl From<Fault> for SqlError {
     }
 }
 
-/// The SQLSTATE of a fault: CockroachDB's where it has one of its own, otherwise PostgreSQL's closest.
+/// Returns the SQLSTATE for a fault: CockroachDB's if it defines one, otherwise PostgreSQL's
+/// closest.
 fn state_of(fault: &Fault) -> SqlState {
     match fault.code {
         ErrorCode::NotFound if fault.message.contains("no finished full backup") => {
@@ -160,7 +160,7 @@ fn state_of(fault: &Fault) -> SqlState {
         ErrorCode::PermissionDenied => state::INSUFFICIENT_PRIVILEGE,
         ErrorCode::Cancelled => state::QUERY_CANCELED,
         ErrorCode::Unsupported => state::FEATURE_NOT_SUPPORTED,
-        // `ErrorCode` may grow: one that this table does not know is a defect.
+        // `ErrorCode` may gain variants. One that is missing from this table is a bug.
         _ => state::INTERNAL_ERROR,
     }
 }

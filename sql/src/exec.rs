@@ -1,4 +1,4 @@
-//! What statements do: calls of `ControlApi`, and rows of what it answers.
+//! Executes statements by calling `ControlApi` and turning its responses into rows.
 
 mod access;
 mod arguments;
@@ -43,29 +43,29 @@ pub(crate) use session::{SqlSession, Transaction};
 /// The result of a statement.
 #[derive(Debug, PartialEq)]
 pub(crate) enum StatementResult {
-    /// Rows, and the first words of the command tag; the count follows.
+    /// Rows, and the command tag without its row count.
     Rows { tag: &'static str, rows: Rows },
-    /// No rows; the whole command tag.
+    /// No rows, only the complete command tag.
     Done(String),
 }
 
-/// Something to tell the user beside a statement's result.
+/// A message for the user that accompanies a statement's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Notice {
     pub(crate) message: String,
     pub(crate) hint: Option<String>,
 }
 
-/// Performs statements.
+/// Executes statements.
 #[derive(Debug, Clone)]
 pub(crate) struct Executor {
     api: Arc<dyn ControlApi>,
     env: Env,
-    /// Who is told of each job that a statement has waited for, as it ended.
+    /// Receives the final state of each job that a statement waited for.
     ended_jobs: Option<mpsc::Sender<v1::Job>>,
 }
 
-/// One statement being performed.
+/// The execution of one statement.
 #[derive(Clone, Copy)]
 pub(crate) struct Execution<'a> {
     executor: &'a Executor,
@@ -73,9 +73,9 @@ pub(crate) struct Execution<'a> {
     /// The values of its placeholders.
     parameters: &'a [Value],
     notices: &'a mpsc::Sender<Notice>,
-    /// The user does not want to wait any longer.
+    /// Signals that the user has stopped waiting.
     cancelled: &'a CancellationToken,
-    /// Whether it is a part of another statement, beside whose rows nothing is told.
+    /// Whether this is nested in another statement. Notices are suppressed in that case.
     is_part: bool,
 }
 
@@ -88,7 +88,8 @@ impl Executor {
         }
     }
 
-    /// The same, which tells of each job that a statement has waited for. There must be room for one.
+    /// Sends each job that a statement waited for to `ended_jobs`. The channel must have capacity
+    /// for one job.
     pub(crate) fn telling_of_jobs(self, ended_jobs: mpsc::Sender<v1::Job>) -> Self {
         Self {
             ended_jobs: Some(ended_jobs),
@@ -96,10 +97,10 @@ impl Executor {
         }
     }
 
-    /// The columns that a statement gives; `None` if it gives no rows.
+    /// Returns a statement's result columns, or `None` if it returns no rows.
     ///
     /// # Errors
-    /// It names what there is not.
+    /// If the statement refers to something that does not exist.
     pub(crate) fn columns(
         &self,
         session: &SqlSession,
@@ -108,10 +109,10 @@ impl Executor {
         columns::columns_of(session, statement)
     }
 
-    /// Performs a statement that changes more than the session.
+    /// Executes a statement that affects more than the session.
     ///
     /// # Errors
-    /// It cannot be done, or the user waits no more.
+    /// If the statement fails or the user cancels it.
     pub(crate) async fn run(
         &self,
         session: &SqlSession,
@@ -129,7 +130,7 @@ impl Executor {
             is_part: false,
         };
         match statement {
-            // A job that is being submitted is not let go: afterwards it would not be known whether there is one.
+            // Never abandon a submission, because it would be unknown whether the job exists.
             Statement::Backup(_)
             | Statement::Restore(_)
             | Statement::Verify(_)
@@ -144,7 +145,7 @@ impl Executor {
     }
 }
 
-/// What a cancelled statement ends with.
+/// Returns the error of a cancelled statement.
 pub(crate) fn canceled() -> SqlError {
     SqlError::new(
         state::QUERY_CANCELED,
@@ -170,7 +171,7 @@ impl Execution<'_> {
             message: message.into(),
             hint: hint.map(str::to_owned),
         };
-        // Nobody is there to be told when the receiver is gone.
+        // If the receiver is gone, the notice is not needed.
         let _ = self.notices.send(notice).await;
     }
 
@@ -225,7 +226,7 @@ impl Execution<'_> {
         }
     }
 
-    /// The rows of a statement that only looks.
+    /// Returns the rows of a read-only statement.
     async fn show(&self, statement: &Statement) -> Result<Rows, SqlError> {
         if let Some(error) = meaningless::refusal(statement) {
             return Err(error);

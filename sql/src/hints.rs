@@ -1,8 +1,9 @@
-//! The ways out that errors name, in statements.
+//! Rewrites error hints from command-line form to SQL.
 
 use crate::syntax::options;
 
-/// Commands of the command line that errors name, and the statements that do the same; `#` stands for what the command is about.
+/// The commands that hints mention, with their equivalent statements. `#` stands for the command's
+/// argument.
 const STATEMENTS: [(&str, &str); 21] = [
     ("holdfast backups list", "SHOW BACKUPS"),
     ("holdfast backups show", "SHOW BACKUP"),
@@ -27,14 +28,15 @@ const STATEMENTS: [(&str, &str); 21] = [
     ("holdfast verify", "VERIFY BACKUP"),
 ];
 
-/// Flags whose options have other names.
+/// Flags whose SQL options have different names.
 const FLAGS: [(&str, &str); 2] = [
     ("passphrase_file", "encryption_passphrase"),
     ("only", "members"),
 ];
 
-/// The hint for somebody who writes statements. Other commands stay as they are.
-/// A command is quoted, or the end of the hint: some hints of the ledger are so, and what it has once said it always says.
+/// Rewrites a hint for SQL users. Commands without an equivalent are unchanged. A command is either
+/// in backticks or at the end of the hint. Some ledger hints use the second form, and their text
+/// can never change.
 pub(crate) fn in_statements(hint: &str) -> String {
     let parts = hint.split('`').enumerate();
     parts
@@ -45,7 +47,8 @@ pub(crate) fn in_statements(hint: &str) -> String {
         .collect()
 }
 
-/// Flags of the command line as the options that do the same. Those of starting a process stay as they are.
+/// Replaces command-line flags with the equivalent SQL options. Process startup flags are
+/// unchanged.
 fn in_options(text: &str) -> String {
     let mut parts = text.split("--");
     let mut options = parts.next().unwrap_or_default().to_owned();

@@ -1,7 +1,12 @@
-//! SQL over the PostgreSQL wire protocol, in the spelling of CockroachDB's BACKUP and RESTORE.
+//! SQL over the PostgreSQL wire protocol, with the syntax of CockroachDB's BACKUP and RESTORE.
 //!
-//! Four layers, each of which knows only the ones before it: `syntax` (text to statements and back, pure), `query` (SELECT over rows, pure), `exec`
-//! (statements to calls of [`ControlApi`](holdfast_client::ControlApi), and rows from its answers) and `server` (sessions on sockets).
+//! Each of the four layers depends only on the earlier ones:
+//!
+//! * `syntax` parses and prints statements. It is pure.
+//! * `query` evaluates SELECT over rows. It is pure.
+//! * `exec` turns statements into calls of [`ControlApi`](holdfast_client::ControlApi), and
+//!   responses into rows.
+//! * `server` runs sessions on sockets.
 
 mod console;
 mod error;

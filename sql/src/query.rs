@@ -1,5 +1,5 @@
-//! The small part of SELECT that people use over lists of jobs: columns and expressions, WHERE, GROUP BY with the usual aggregates, DISTINCT, ORDER BY,
-//! LIMIT. Pure: rows in, rows out.
+//! The subset of SELECT that is useful on job lists: columns and expressions, WHERE, GROUP BY with
+//! the usual aggregates, DISTINCT, ORDER BY and LIMIT. It is a pure function from rows to rows.
 
 mod aggregate;
 mod compare;

@@ -1,4 +1,4 @@
-//! Rows: what statements give.
+//! The result rows of statements.
 
 use holdfast_types::Timestamp;
 
@@ -17,7 +17,7 @@ pub(crate) enum ColumnType {
     TextArray,
 }
 
-/// A column.
+/// A column's name and type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Column {
     pub(crate) name: String,
@@ -33,7 +33,7 @@ impl Column {
     }
 }
 
-/// Columns by name and type.
+/// Builds columns from names and types.
 pub(crate) fn columns(list: &[(&str, ColumnType)]) -> Vec<Column> {
     let column = |(name, kind): &(&str, ColumnType)| Column::new(*name, *kind);
     list.iter().map(column).collect()
@@ -48,15 +48,15 @@ pub(crate) enum Value {
     Float(f64),
     Text(String),
     Time(Timestamp),
-    /// In microseconds.
+    /// A duration in microseconds.
     Interval(i64),
-    /// As text.
+    /// Serialised JSON.
     Json(String),
     TextArray(Vec<String>),
 }
 
 impl Value {
-    /// A text; NULL if it is empty, as the protocol says "none".
+    /// Returns text, or NULL if it is empty. The API uses an empty string for "none".
     pub(crate) fn some_text(text: impl Into<String>) -> Self {
         match text.into() {
             text if text.is_empty() => Self::Null,
@@ -68,12 +68,12 @@ impl Value {
         Self::Text(text.into())
     }
 
-    /// A count; as far as the type goes.
+    /// Converts a count, saturating at the type's maximum.
     pub(crate) fn count(count: impl TryInto<i64>) -> Self {
         Self::Int(count.try_into().unwrap_or(i64::MAX))
     }
 
-    /// A time of the protocol: RFC 3339, or nothing.
+    /// Parses an RFC 3339 time from the API. Returns NULL if there is none.
     pub(crate) fn time(text: &str) -> Self {
         text.parse().map_or(Self::Null, Self::Time)
     }
@@ -83,7 +83,7 @@ impl Value {
     }
 }
 
-/// Rows of one shape.
+/// Rows that share the same columns.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Rows {
     pub(crate) columns: Vec<Column>,
@@ -98,7 +98,7 @@ impl Rows {
         }
     }
 
-    /// Adds a row; it has a value for each column.
+    /// Adds a row, which must have a value for each column.
     pub(crate) fn push(&mut self, row: Vec<Value>) {
         debug_assert_eq!(row.len(), self.columns.len());
         self.rows.push(row);

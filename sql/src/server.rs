@@ -1,4 +1,4 @@
-//! The server: listens, and gives each connection a session.
+//! The SQL server. It accepts connections and runs a session for each.
 
 mod certificate;
 mod codec;
@@ -34,29 +34,31 @@ use registry::Registry;
 use session::ClientConnection;
 use wire::Wire;
 
-/// For how long a client may take to say who it is.
+/// The deadline for a client to log in.
 const STARTUP: Duration = Duration::from_secs(10);
-/// Connections beyond the sessions that may be there at once: long enough to be told so, or to ask for a cancellation.
+/// The number of connections allowed beyond the session limit. They last long enough to be rejected
+/// or to request a cancellation.
 const BEYOND: usize = 16;
-/// For sessions to end when the process does.
+/// How long sessions may take to end at shutdown.
 const GRACE: Duration = Duration::from_millis(500);
-/// Between two attempts to accept when the system has no more file descriptors.
+/// The pause between accept attempts when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Who may open a session, besides users by their passwords.
+/// Exceptions to the default login rules, which require a user's password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Access {
     /// Everybody who connects from this machine, under any name and without a password, while
     /// authentication is not required.
     pub trusts_loopback: bool,
-    /// Users from other machines without encryption too. Their passwords are not sent even then, but all that they say and are answered can be read, and changed, on the way.
+    /// Admits users from other machines without encryption. Passwords are still never sent, but all
+    /// other traffic can be read and modified in transit.
     pub allows_plaintext: bool,
 }
 
-/// How the server runs.
+/// The server's configuration.
 #[derive(Debug, Clone)]
 pub struct SqlOptions {
-    /// Where it listens: `host:port`; port 0 takes a free one.
+    /// The listen address, as `host:port`. Port 0 picks a free port.
     pub listen: String,
     /// Who may open a session.
     pub access: Access,
@@ -65,12 +67,12 @@ pub struct SqlOptions {
     /// The process's certificates. They verify clients, and stand in for `certificate`, once
     /// authentication is required or if they come from a directory.
     pub tls: Option<Tls>,
-    /// Sessions at once.
+    /// The maximum number of concurrent sessions.
     pub max_sessions: usize,
 }
 
 impl SqlOptions {
-    /// The usual bounds.
+    /// Creates options with the default limits.
     #[must_use]
     pub fn new(listen: impl Into<String>, access: Access) -> Self {
         Self {
@@ -127,10 +129,10 @@ impl ServerContext {
 }
 
 impl SqlServer {
-    /// Starts to listen.
+    /// Starts listening.
     ///
     /// # Errors
-    /// The address cannot be listened on, or the certificate cannot be used.
+    /// If the address cannot be bound or the certificate is unusable.
     pub async fn start(
         options: SqlOptions,
         env: Env,
@@ -169,17 +171,17 @@ impl SqlServer {
         })
     }
 
-    /// The address that is listened on, with its real port.
+    /// Returns the listen address, with its actual port.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Ends every session, and waits a little for them. Jobs go on.
+    /// Ends every session and waits briefly for them. Jobs keep running.
     pub async fn shutdown(mut self) {
         self.closing.cancel();
         if let Some(accepting) = self.accepting.take() {
-            // What has not ended by then ends with the process.
+            // Any remaining sessions end with the process.
             let _ = tokio::time::timeout(GRACE, accepting).await;
         }
     }
@@ -206,7 +208,7 @@ async fn accept(
                 continue;
             }
         };
-        // Beyond that nobody is even told that there are too many.
+        // Beyond this limit, drop the connection without an error message.
         let Ok(permit) = Arc::clone(&connections).try_acquire_owned() else {
             continue;
         };
@@ -219,7 +221,7 @@ async fn accept(
     while sessions.join_next().await.is_some() {}
 }
 
-/// One connection, from its first byte to its last.
+/// Serves one connection until it closes.
 async fn serve(connection: Connection, shared: Arc<ServerContext>) {
     let peer = connection.peer;
     let mut wire = Wire::new(connection.socket);
@@ -233,7 +235,7 @@ async fn serve(connection: Connection, shared: Arc<ServerContext>) {
         return;
     };
     tracing::debug!(%peer, user = ?started.session.user, "an SQL session begins");
-    // Lines about a change tell who asked for it.
+    // The span identifies the requester in log lines about changes.
     let span = tracing::info_span!("sql", by = %peer, user = ?started.session.user);
     let session = ClientConnection::new(wire, Arc::clone(&shared), started);
     session.run().instrument(span).await;

@@ -1,4 +1,4 @@
-//! SQL as it is spoken here: tokens, statements, the parser and the printer. Pure: text in, statements out, and back.
+//! Holdfast's SQL dialect: tokens, statements, the parser and the printer. All of it is pure.
 
 pub(crate) mod ast;
 pub(crate) mod expression;

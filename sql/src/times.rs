@@ -1,4 +1,4 @@
-//! Times and time spans in statements, and as PostgreSQL shows them.
+//! Parses times and intervals in statements, and formats them as PostgreSQL does.
 
 use holdfast_client::ago;
 use holdfast_types::{AsOf, Timestamp};
@@ -8,7 +8,7 @@ use jiff::tz::TimeZone;
 use crate::error::{SqlError, state};
 use crate::query::EvalContext;
 
-/// A time span as PostgreSQL shows it: `1 day 02:03:04.5`.
+/// Formats an interval as PostgreSQL does: `1 day 02:03:04.5`.
 pub(crate) fn show_interval(micros: i64) -> String {
     const SECOND: u64 = 1_000_000;
     const DAY: u64 = 86_400 * SECOND;
@@ -34,10 +34,10 @@ pub(crate) fn show_interval(micros: i64) -> String {
     )
 }
 
-/// A time as the clocks of a zone show it.
+/// Formats an instant as local time in `zone`.
 ///
 /// # Errors
-/// There is no such zone.
+/// If the zone does not exist.
 pub(crate) fn time_in(zone: &str, time: Timestamp) -> Result<String, SqlError> {
     let micros = i64::try_from(time.as_micros()).ok();
     let time = micros.and_then(|micros| jiff::Timestamp::from_microsecond(micros).ok());
@@ -53,10 +53,10 @@ pub(crate) fn time_in(zone: &str, time: Timestamp) -> Result<String, SqlError> {
     }
 }
 
-/// The time at which the clocks of a zone show something.
+/// Converts a local time in `zone` to an instant.
 ///
 /// # Errors
-/// There is no such zone, or it is no time.
+/// If the zone does not exist or the time is invalid.
 pub(crate) fn time_of(zone: &str, shown: &str) -> Result<Timestamp, SqlError> {
     let zone = time_zone(zone)?;
     let time = shown.trim().parse::<DateTime>().ok();
@@ -87,10 +87,10 @@ fn time_zone(name: &str) -> Result<TimeZone, SqlError> {
     })
 }
 
-/// The AS OF of a text, as the cluster reads it. `what` is the clause that it stands in.
+/// Converts AS OF text to the cluster's format. `what` names the enclosing clause.
 ///
 /// # Errors
-/// It is neither a time, nor a position, nor a time ago.
+/// If the text is not a time, a position or a relative time in the past.
 pub(crate) fn as_of_text(
     what: &str,
     text: &str,
@@ -105,10 +105,10 @@ pub(crate) fn as_of_text(
     })
 }
 
-/// A time span before now. `what` is the clause that it stands in.
+/// Converts an interval relative to now to the cluster's format. `what` names the enclosing clause.
 ///
 /// # Errors
-/// It does not lie in the past.
+/// If the result is not in the past.
 pub(crate) fn ago_text(what: &str, micros: i64) -> Result<String, SqlError> {
     let as_of = ago(micros, &show_interval(micros));
     let as_of = as_of.map_err(|fault| SqlError::from(fault.context(what)))?;

@@ -1,11 +1,12 @@
-//! Where the binary under test is.
+//! Locates the binary under test.
 
 use std::path::PathBuf;
 
-/// The `holdfast` binary: `HOLDFAST_BIN` if set, otherwise the one that cargo built beside this test.
+/// Returns the `holdfast` binary: `HOLDFAST_BIN` if set, otherwise the one that cargo built next to
+/// this test.
 ///
 /// # Panics
-/// There is none: a missing binary is a failure, never a skip.
+/// If it is missing. That fails the test instead of skipping it.
 #[must_use]
 pub fn holdfast_binary() -> PathBuf {
     if let Some(path) = std::env::var_os("HOLDFAST_BIN") {

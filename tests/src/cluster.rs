@@ -1,4 +1,5 @@
-//! A cluster of real processes on loopback, with one mvcc member and some workers in each of its zones.
+//! A cluster of real processes on loopback, with one mvcc member and some workers in each of its
+//! zones.
 
 use futures::StreamExt;
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
@@ -15,16 +16,16 @@ use crate::binary::holdfast_binary;
 use crate::process::{Output, Process, run};
 use crate::scrape::scrape;
 
-/// How large a cluster is.
+/// The size of a cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct Shape {
-    /// Coordinators.
+    /// The number of coordinators.
     pub coordinators: usize,
-    /// Zones, each with a member.
+    /// The number of zones. Each has one member.
     pub zones: usize,
-    /// Workers in each zone.
+    /// The number of workers per zone.
     pub workers_per_zone: usize,
-    /// Tasks that a worker does at once.
+    /// The number of concurrent tasks per worker.
     pub slots: u32,
 }
 
@@ -46,7 +47,7 @@ pub struct Cluster {
     pub coordinators: Vec<Process>,
     /// The workers, zone by zone.
     pub workers: Vec<Process>,
-    /// The members, one a zone.
+    /// The members, one per zone.
     pub members: Vec<Process>,
     coordinator_addresses: Vec<String>,
     metrics_ports: Vec<u16>,
@@ -57,32 +58,32 @@ pub struct Cluster {
     directory: TempDir,
 }
 
-/// How long anything in these tests may take: far more than it needs.
+/// A generous timeout for any step of these tests.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// The same for a whole job.
+/// A generous timeout for a whole job.
 const JOB_PATIENCE: Duration = Duration::from_secs(400);
 
 impl Cluster {
-    /// Starts a cluster, gives it its identity, and registers its members as the source `bank`.
+    /// Starts and initialises a cluster, and registers its members as the source `bank`.
     ///
     /// # Panics
-    /// It does not come up.
+    /// If it does not start.
     pub async fn start(shape: Shape) -> Self {
         Self::start_binary(&holdfast_binary(), shape, |_| {}).await
     }
 
-    /// The same, with something done in the cluster's directory first.
+    /// Starts a cluster after running `prepare` on its directory.
     ///
     /// # Panics
-    /// It does not come up.
+    /// If it does not start.
     pub async fn start_prepared(shape: Shape, prepare: impl FnOnce(&Path)) -> Self {
         Self::start_binary(&holdfast_binary(), shape, prepare).await
     }
 
-    /// The same, with processes of a binary that may be of another release.
+    /// Starts a cluster from `binary`, which may be another release.
     ///
     /// # Panics
-    /// It does not come up.
+    /// If it does not start.
     pub async fn start_binary(binary: &Path, shape: Shape, prepare: impl FnOnce(&Path)) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         prepare(directory.path());
@@ -131,7 +132,7 @@ impl Cluster {
             .into_owned()
     }
 
-    /// Where the cluster's files are.
+    /// Returns the cluster's directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()
@@ -148,12 +149,12 @@ impl Cluster {
         Tls::of_key(&env, &key.expect("the key")).net(PlaintextPolicy::refused())
     }
 
-    /// Starts another coordinator process; it waits until it is initialised or added.
+    /// Starts another coordinator process, which waits to be initialised or added.
     pub fn start_coordinator(&mut self, node: u64, address: &str) {
         self.start_coordinator_with(node, address, "cluster.key");
     }
 
-    /// The same with a key file in the cluster's directory.
+    /// Starts another coordinator with the given key file from the cluster's directory.
     pub fn start_coordinator_with(&mut self, node: u64, address: &str, key_file: &str) {
         let metrics = free_port();
         self.metrics_ports.push(metrics);
@@ -181,10 +182,10 @@ impl Cluster {
         Process::start_binary(&self.binary, name, self.directory.path(), arguments)
     }
 
-    /// Takes a coordinator away for good, with its files, and has a new one take its place.
+    /// Permanently removes a coordinator and its files, and replaces it with a new one.
     ///
     /// # Panics
-    /// The cluster does not take the new one.
+    /// If the cluster rejects the new one.
     pub async fn replace_coordinator(&mut self, index: usize) {
         self.coordinators[index].kill();
         let lost = index as u64 + 1;
@@ -241,10 +242,10 @@ impl Cluster {
         self.process(name, &arguments)
     }
 
-    /// Takes a worker away for good, and starts one of another name in its zone.
+    /// Permanently removes a worker, and starts one with a new name in its zone.
     ///
     /// # Panics
-    /// The cluster does not forget the lost one.
+    /// If the cluster does not forget the old one.
     pub async fn replace_worker(&mut self, index: usize) {
         self.workers[index].kill();
         let lost = self.workers[index].name().to_owned();
@@ -289,7 +290,7 @@ impl Cluster {
     /// Registers the members as a source.
     ///
     /// # Panics
-    /// The cluster refuses.
+    /// If the cluster refuses.
     pub async fn register(&self, name: &str) {
         let members = self
             .member_addresses
@@ -313,7 +314,7 @@ impl Cluster {
             .expect("a new source");
     }
 
-    /// A client of all coordinators.
+    /// Returns a client for all coordinators.
     #[must_use]
     pub fn client(&self) -> &GrpcClient {
         &self.client
@@ -325,7 +326,7 @@ impl Cluster {
         &self.coordinator_addresses
     }
 
-    /// The metrics of the coordinator at this index; nothing while it does not run.
+    /// Returns the metrics of the coordinator at `index`, or `None` if it is not running.
     #[must_use]
     pub fn metrics(&self, index: usize) -> Option<String> {
         scrape(self.metrics_ports[index], "/metrics")
@@ -346,13 +347,13 @@ impl Cluster {
         &self.member_addresses
     }
 
-    /// The collection of the tests, as a URI.
+    /// Returns the URI of the test collection.
     #[must_use]
     pub fn collection(&self) -> String {
         format!("file://{}", self.path("backups"))
     }
 
-    /// Index of the leader among the coordinators.
+    /// Returns the leader's index among the coordinators.
     pub async fn leader(&self) -> usize {
         eventually("there is a leader", || async {
             let status = self.client.cluster_status().await.ok()?;
@@ -383,7 +384,7 @@ impl Cluster {
             .job
     }
 
-    /// What [`Cluster::backup`] sends.
+    /// Returns the request that [`Cluster::backup`] sends.
     #[must_use]
     pub fn backup_request(&self, append: bool, history: bool) -> v1::SubmitBackupRequest {
         use v1::submit_backup_request::Layer;
@@ -410,7 +411,7 @@ impl Cluster {
             .job
     }
 
-    /// What [`Cluster::restore`] sends.
+    /// Returns the request that [`Cluster::restore`] sends.
     #[must_use]
     pub fn restore_request(&self, as_of: &str, new_name: &str) -> v1::SubmitRestoreRequest {
         v1::SubmitRestoreRequest {
@@ -426,10 +427,10 @@ impl Cluster {
         }
     }
 
-    /// Follows a job until it satisfies a condition.
+    /// Watches a job until it satisfies a condition.
     ///
     /// # Panics
-    /// It ends, or time runs out, before.
+    /// If the job ends or the timeout expires first.
     pub async fn until(&self, job: u64, what: &str, done: impl Fn(&v1::Job) -> bool) -> v1::Job {
         let deadline = Instant::now() + JOB_PATIENCE;
         let mut last = None;
@@ -439,7 +440,7 @@ impl Cluster {
             else {
                 continue;
             };
-            // The stream repeats a job that stands still, so it never ends by itself.
+            // The stream repeats the state of a stalled job, so it never ends by itself.
             while Instant::now() < deadline
                 && let Ok(Some(Ok(now))) =
                     tokio::time::timeout(Duration::from_secs(20), stream.next()).await
@@ -458,7 +459,7 @@ impl Cluster {
         panic!("job {job} did not reach \"{what}\" in time: {last:#?}");
     }
 
-    /// Waits until a share of a job's bytes is done, so that what follows happens in the middle.
+    /// Waits until a fraction of a job's bytes is done, so that the next action happens mid-job.
     pub async fn until_fraction(&self, job: u64, fraction: f64) -> v1::Job {
         self.until(job, &format!("{fraction} done"), |job| {
             job.fraction_completed >= fraction
@@ -466,24 +467,25 @@ impl Cluster {
         .await
     }
 
-    /// Waits for a job's success.
+    /// Waits for a job to succeed.
     pub async fn succeeded(&self, job: u64) -> v1::Job {
         self.until(job, "success", |job| job.state == "succeeded")
             .await
     }
 
-    /// Waits for a job's end in this state.
+    /// Waits for a job to end in `state`.
     ///
     /// # Panics
-    /// It ends in another one.
+    /// If it ends in another state.
     pub async fn until_over(&self, job: u64, state: &str) -> v1::Job {
         self.until(job, state, |job| job.state == state).await
     }
 
-    /// Has a schedule take a backup now, and gives its job. It is refused while its chain has ended and a full follows, which `limit` has to allow for.
+    /// Runs a schedule now and returns its job. The request is refused while a full backup replaces
+    /// an ended chain, so `limit` must allow for that.
     ///
     /// # Panics
-    /// It does not run in time.
+    /// If it does not run in time.
     pub async fn run_schedule(&self, schedule: u64, limit: Duration) -> u64 {
         let newest = || async {
             let request = v1::ListJobsRequest {
@@ -509,10 +511,10 @@ impl Cluster {
         .await
     }
 
-    /// Asks for pause, resume or cancel.
+    /// Pauses, resumes or cancels a job.
     ///
     /// # Errors
-    /// What the cluster says.
+    /// Any error from the cluster.
     pub async fn control(&self, job: u64, verb: &str) -> Result<v1::Job, Fault> {
         let request = v1::ControlJobRequest {
             job,
@@ -528,10 +530,10 @@ impl Cluster {
     }
 }
 
-/// Tries until there is an answer.
+/// Retries `attempt` until it returns a value.
 ///
 /// # Panics
-/// There is none in time.
+/// If it times out.
 pub async fn eventually<T, F, A>(what: &str, attempt: A) -> T
 where
     A: FnMut() -> F,
@@ -540,10 +542,10 @@ where
     within(PATIENCE, what, attempt).await
 }
 
-/// The same with a limit of its own, for what may take longer.
+/// Retries `attempt` until it returns a value, with a custom timeout for slow operations.
 ///
 /// # Panics
-/// There is no answer in time.
+/// If it times out.
 pub async fn within<T, F, A>(limit: Duration, what: &str, mut attempt: A) -> T
 where
     A: FnMut() -> F,

@@ -1,4 +1,4 @@
-//! Data to protect: accounts on the members of an mvcc source, with writers that move money between them.
+//! Test data: accounts on the members of an mvcc source, with writers that move money between them.
 
 use holdfast_env::Env;
 use holdfast_proto::v1;
@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// What every account starts with.
+/// The initial balance of every account.
 const OPENING_BALANCE: u64 = 1_000;
-/// Accounts written in one transaction while loading.
+/// The number of accounts written per transaction while loading.
 const LOAD_BATCH: u64 = 500;
 
 /// The accounts of one source: a table `<database>.accounts` on every member.
@@ -36,7 +36,8 @@ fn key(number: u64) -> Vec<u8> {
     format!("account-{number:010}").into_bytes()
 }
 
-/// The value of an account: its balance, and filler that does not compress away and differs between versions.
+/// Builds an account's value: its balance, plus incompressible filler that differs between
+/// versions.
 fn value(number: u64, balance: u64, size: usize) -> Vec<u8> {
     let mut bytes = balance.to_le_bytes().to_vec();
     let mut state = number.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ balance.rotate_left(32) | 1;
@@ -54,10 +55,10 @@ fn balance(value: &[u8]) -> u64 {
     u64::from_le_bytes(value[..8].try_into().expect("a balance of eight bytes"))
 }
 
-/// Makes a database without tables on a member.
+/// Creates an empty database on a member.
 ///
 /// # Panics
-/// The member refuses.
+/// If the member refuses.
 pub async fn create_database(address: &str, name: &str) {
     let name = name.to_owned();
     client(address)
@@ -66,10 +67,10 @@ pub async fn create_database(address: &str, name: &str) {
         .expect("a new database");
 }
 
-/// The names of a member's databases now.
+/// Returns the current names of a member's databases.
 ///
 /// # Panics
-/// The member refuses.
+/// If the member refuses.
 pub async fn databases(address: &str) -> Vec<String> {
     let mut member = client(address);
     let status = member.status(v1::MvccStatusRequest {}).await;
@@ -79,10 +80,10 @@ pub async fn databases(address: &str) -> Vec<String> {
 }
 
 impl Accounts {
-    /// Makes the table on every member and fills it: `accounts` rows of about `size` bytes on each.
+    /// Creates the table on every member, each with `accounts` rows of about `size` bytes.
     ///
     /// # Panics
-    /// A member refuses.
+    /// If a member refuses.
     pub async fn create(members: &[String], database: &str, accounts: u64, size: usize) -> Self {
         for address in members {
             let mut member = client(address);
@@ -114,7 +115,7 @@ impl Accounts {
         }
     }
 
-    /// Starts writers: on every member one that moves money between random accounts, in transactions.
+    /// Starts one writer per member, which moves money between random accounts in transactions.
     #[must_use]
     pub fn start_writers(&self, size: usize) -> Writers {
         let stop = Arc::new(AtomicBool::new(false));
@@ -145,7 +146,7 @@ impl Accounts {
         }
     }
 
-    /// One transfer; false if it could not be made, which happens while the member is down.
+    /// Makes one transfer. Returns false if it fails, as it does while the member is down.
     async fn transfer(&self, address: &str, accounts: u64, size: usize, state: &mut u64) -> bool {
         let mut draw = || {
             *state ^= *state << 13;
@@ -195,10 +196,10 @@ impl Accounts {
             .is_ok()
     }
 
-    /// The present position of the first member, as text that AS OF understands.
+    /// Returns the current position of the first member, in AS OF format.
     ///
     /// # Panics
-    /// The member is down.
+    /// If the member is down.
     pub async fn now(&self) -> String {
         let mut member = client(&self.members[0]);
         let status = member
@@ -209,10 +210,10 @@ impl Accounts {
         format!("{}.{:010}", position.micros, position.logical)
     }
 
-    /// All rows of a database's accounts on every member, as of a position (`micros.logical`) or now.
+    /// Returns a database's accounts on every member, as of a position (`micros.logical`) or now.
     ///
     /// # Panics
-    /// A member is down, or has no such table.
+    /// If a member is down or lacks the table.
     pub async fn rows(&self, database: &str, at: Option<&str>) -> Vec<BTreeMap<Vec<u8>, Vec<u8>>> {
         let mut all = Vec::new();
         for address in &self.members {
@@ -221,10 +222,11 @@ impl Accounts {
         all
     }
 
-    /// Asserts that what was restored into `database` is what the source had at `at`, row by row, with the money all there.
+    /// Asserts that the restored `database` matches the source as of `at` row by row, and that no
+    /// money is missing.
     ///
     /// # Panics
-    /// It is not.
+    /// If it does not match.
     pub async fn assert_restored(&self, database: &str, at: &str) {
         let expected = self.rows(&self.database, Some(at)).await;
         let restored = self.rows(database, None).await;
@@ -251,10 +253,11 @@ impl Accounts {
         }
     }
 
-    /// Logical bytes that the members have served from this database's accounts so far: an independent measure of what was read twice.
+    /// Returns the logical bytes that the members have served from this database's accounts so far.
+    /// This is an independent measure of repeated reads.
     ///
     /// # Panics
-    /// A member is down.
+    /// If a member is down.
     pub async fn bytes_served(&self) -> u64 {
         let mut served = 0;
         for address in &self.members {
@@ -363,16 +366,16 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// Transfers made so far.
+    /// Returns the number of transfers so far.
     #[must_use]
     pub fn transfers(&self) -> u64 {
         self.transfers.load(Ordering::Relaxed)
     }
 
-    /// Stops them, and waits until no transaction is in flight.
+    /// Stops the writers and waits until no transaction is in flight.
     ///
     /// # Panics
-    /// A writer panicked.
+    /// If a writer panicked.
     pub async fn stop(self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {

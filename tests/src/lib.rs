@@ -1,6 +1,6 @@
-//! End-to-end tests: real processes of the `holdfast` binary on loopback, really killed.
+//! End-to-end tests that run and kill real `holdfast` processes on loopback.
 //!
-//! The library is the scaffolding; the tests are in `tests/tests/`, one file a situation.
+//! This library is the harness. The tests are in `tests/tests/`, one file per scenario.
 
 mod binary;
 mod cluster;

@@ -1,4 +1,4 @@
-//! Child processes: started, watched, killed.
+//! Starts, monitors and kills child processes.
 
 use std::fs::File;
 use std::io::Write;
@@ -8,22 +8,22 @@ use std::time::{Duration, Instant};
 
 use crate::binary::holdfast_binary;
 
-/// What a command that ran to its end gave.
+/// The result of a completed command.
 #[derive(Debug)]
 pub struct Output {
-    /// Its exit code; negative: the signal that ended it.
+    /// The exit code. A negative value is the signal that ended the process.
     pub code: i32,
-    /// What it wrote to stdout.
+    /// The standard output.
     pub stdout: String,
-    /// What it wrote to stderr.
+    /// The standard error output.
     pub stderr: String,
 }
 
 impl Output {
-    /// stdout as JSON.
+    /// Parses stdout as JSON.
     ///
     /// # Panics
-    /// It is not JSON.
+    /// If it is not JSON.
     #[must_use]
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.stdout)
@@ -31,19 +31,19 @@ impl Output {
     }
 }
 
-/// Runs `holdfast` with these arguments to its end.
+/// Runs `holdfast` with these arguments to completion.
 ///
 /// # Panics
-/// It cannot be started.
+/// If it cannot be started.
 #[must_use]
 pub fn run(arguments: &[&str]) -> Output {
     run_with(arguments, "")
 }
 
-/// The same with something on its standard input.
+/// Runs `holdfast` to completion with `input` on its standard input.
 ///
 /// # Panics
-/// It cannot be started.
+/// If it cannot be started.
 #[must_use]
 pub fn run_with(arguments: &[&str], input: &str) -> Output {
     let mut child = Command::new(holdfast_binary())
@@ -55,7 +55,7 @@ pub fn run_with(arguments: &[&str], input: &str) -> Output {
         .spawn()
         .expect("the binary starts");
     if let Some(mut stdin) = child.stdin.take() {
-        // One that ends without having read everything breaks the pipe.
+        // The pipe breaks if the process exits without reading everything.
         let _ = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output().expect("a child can be waited for");
@@ -66,10 +66,10 @@ pub fn run_with(arguments: &[&str], input: &str) -> Output {
     }
 }
 
-/// Types a line into a shell, in a directory, where `holdfast` is the binary under test and there is no cluster.
+/// Runs a shell line in `directory`, with `holdfast` as the binary under test and no cluster.
 ///
 /// # Panics
-/// The shell cannot be started.
+/// If the shell cannot be started.
 #[must_use]
 pub fn type_line(directory: &Path, line: &str) -> Output {
     let output = Command::new("sh")
@@ -116,16 +116,16 @@ impl Process {
     /// Starts `holdfast` with these arguments.
     ///
     /// # Panics
-    /// It cannot be started.
+    /// If it cannot be started.
     #[must_use]
     pub fn start(name: &str, directory: &Path, arguments: Vec<String>) -> Self {
         Self::start_binary(&holdfast_binary(), name, directory, arguments)
     }
 
-    /// The same from a binary that may be of another release.
+    /// Starts `binary`, which may be another release, with these arguments.
     ///
     /// # Panics
-    /// It cannot be started.
+    /// If it cannot be started.
     #[must_use]
     pub fn start_binary(
         binary: &Path,
@@ -145,10 +145,10 @@ impl Process {
         process
     }
 
-    /// Starts it (again) with the same arguments.
+    /// Starts or restarts the process with the same arguments.
     ///
     /// # Panics
-    /// It is running, or cannot be started.
+    /// If it is already running or cannot be started.
     pub fn restart(&mut self) {
         assert!(self.child.is_none(), "{} is running", self.name);
         let log = File::options()
@@ -167,32 +167,32 @@ impl Process {
         self.child = Some(child);
     }
 
-    /// Stops it in an orderly way, and starts it again from this binary, with the same arguments.
+    /// Stops the process cleanly, and restarts it from `binary` with the same arguments.
     ///
     /// # Panics
-    /// It does not stop within the deadline, or cannot be started.
+    /// If it does not stop within the deadline, or cannot be started.
     pub fn replace_binary(&mut self, binary: &Path, deadline: Duration) {
         self.terminate(deadline);
         self.binary = binary.to_owned();
         self.restart();
     }
 
-    /// The name it was started with.
+    /// Returns the name that it was started with.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its process id.
+    /// Returns the process id.
     ///
     /// # Panics
-    /// It is not running.
+    /// If it is not running.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("a started process").id()
     }
 
-    /// Whether it runs.
+    /// Returns whether the process is running.
     pub fn is_running(&mut self) -> bool {
         match &mut self.child {
             Some(child) => child.try_wait().expect("a child can be asked").is_none(),
@@ -200,29 +200,29 @@ impl Process {
         }
     }
 
-    /// `kill -9`, and waits until it is gone. One that is gone already stays gone.
+    /// Sends `kill -9` and waits for the process to exit. Does nothing if it has already exited.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // An error means that it ended by itself.
+            // An error means that it has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    /// Stops it in the middle of whatever it does (SIGSTOP), or lets it go on (SIGCONT). One that is gone stays gone.
+    /// Suspends (SIGSTOP) or resumes (SIGCONT) the process. Does nothing if it has exited.
     pub fn freeze(&self, is_frozen: bool) {
         if let Some(child) = &self.child {
             let signal = if is_frozen { "-STOP" } else { "-CONT" };
             let pid = child.id().to_string();
-            // An error means that it ended by itself.
+            // An error means that it has already exited.
             let _ = Command::new("kill").args([signal, &pid]).status();
         }
     }
 
-    /// SIGTERM, and waits for an orderly end; its exit code.
+    /// Sends SIGTERM, waits for a clean shutdown, and returns the exit code.
     ///
     /// # Panics
-    /// It does not end within the deadline.
+    /// If it does not exit within the deadline.
     pub fn terminate(&mut self, deadline: Duration) -> i32 {
         let Some(mut child) = self.child.take() else {
             return 0;
@@ -249,10 +249,10 @@ impl Process {
         );
     }
 
-    /// Waits for it to end by itself; its exit code.
+    /// Waits for the process to exit by itself, and returns the exit code.
     ///
     /// # Panics
-    /// It does not end within the deadline.
+    /// If it does not exit within the deadline.
     pub fn wait(&mut self, deadline: Duration) -> i32 {
         let until = Instant::now() + deadline;
         while Instant::now() < until {
@@ -270,13 +270,13 @@ impl Process {
         );
     }
 
-    /// Everything it has logged.
+    /// Returns the complete log.
     #[must_use]
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// The end of its log, for messages.
+    /// Returns the end of the log, for failure messages.
     #[must_use]
     pub fn log_tail(&self) -> String {
         let log = self.log();

@@ -1,9 +1,9 @@
-//! Metrics, as Prometheus reads them.
+//! Scrapes metrics as Prometheus does.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-/// Asks a port on this machine over HTTP, with a connection of its own; nothing while nobody listens.
+/// Sends an HTTP GET to a local port over a new connection. Returns `None` if nothing is listening.
 #[must_use]
 pub fn scrape(port: u16, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;

@@ -1,4 +1,4 @@
-//! PostgreSQL servers as members of a source, and the application that writes to them all the while.
+//! PostgreSQL servers as members of a source, and an application that writes to them continuously.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Env;
@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use crate::cluster::Cluster;
 
-/// How long nothing is written before and after an instant whose truth is recorded.
+/// The pause in writes before and after an instant whose state is recorded.
 const QUIET: Duration = Duration::from_millis(300);
 
-/// Registers servers as a source: each with its name, and the number of its zone.
+/// Registers servers as a source, each with its name and zone number.
 ///
 /// # Panics
-/// The cluster refuses.
+/// If the cluster refuses.
 pub async fn register_servers(cluster: &Cluster, source: &str, servers: &[(&str, &Server, usize)]) {
     let members = servers.iter().map(|(name, server, zone)| v1::Member {
         name: (*name).to_owned(),
@@ -44,17 +44,17 @@ fn pgbench(server: &Server, arguments: &[&str], database: &str) -> Command {
     command
 }
 
-/// Makes the tables of pgbench: 100,000 accounts for each of `scale` branches.
+/// Creates the pgbench tables, with 100,000 accounts for each of `scale` branches.
 ///
 /// # Panics
-/// pgbench cannot do it.
+/// If pgbench fails.
 pub fn make_bank(server: &Server, database: &str, scale: u32) {
     let scale = scale.to_string();
     let arguments = ["-i", "-q", "--foreign-keys", "-s", &scale];
     let status = pgbench(server, &arguments, database).status();
     let status = status.expect("pgbench starts: run `apt-get install postgresql-15`");
     assert!(status.success(), "pgbench -i failed");
-    // Of a table without a key a layer has its end alone, and no commits in between.
+    // For a table without a key, a layer has only the final state and no intermediate commits.
     server.psql(
         database,
         "ALTER TABLE pgbench_history ADD COLUMN number bigserial PRIMARY KEY",
@@ -75,10 +75,10 @@ pub fn server_with_bank(scale: u32) -> (Server, String) {
 pub struct Pgbench(Child);
 
 impl Pgbench {
-    /// Starts some. Every client waits a moment between two transactions: the machine does other things too.
+    /// Starts the clients. They pause between transactions to leave capacity for other work.
     ///
     /// # Panics
-    /// pgbench does not start.
+    /// If pgbench does not start.
     #[must_use]
     pub fn start(server: &Server, database: &str) -> Self {
         let arguments = ["-n", "-c", "4", "-T", "3600", "-R", "150"];
@@ -86,7 +86,7 @@ impl Pgbench {
         Self(command.spawn().expect("pgbench starts"))
     }
 
-    /// Stops them; what they had not committed is rolled back.
+    /// Stops the clients. Their uncommitted work is rolled back.
     pub fn stop(self) {
         drop(self);
     }
@@ -99,20 +99,20 @@ impl Drop for Pgbench {
     }
 }
 
-/// An instant, and what a bank was then.
+/// An instant and the bank's state at that time.
 #[derive(Debug, Clone)]
 pub struct Truth {
-    /// The instant, as `AS OF` takes it.
+    /// The instant, in `AS OF` format.
     pub at: String,
-    /// The same as a place in the server's log.
+    /// The same instant as a position in the server's log.
     pub log: String,
     /// The bank's content.
     pub content: String,
 }
 
-/// Waits until nobody writes, and records what there is.
+/// Waits until writes have stopped, and records the current state.
 pub async fn record(server: &Server, database: &str) -> Truth {
-    // The sessions of clients that were killed commit or roll back what they are at.
+    // The sessions of killed clients still commit or roll back their current transactions.
     let busy = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'";
     while server.psql(database, busy) != "0" {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -127,7 +127,7 @@ pub async fn record(server: &Server, database: &str) -> Truth {
     truth
 }
 
-/// Everything that is in a bank, in a line a table.
+/// Returns the contents of a bank, one line per table.
 #[must_use]
 pub fn content(server: &Server, database: &str) -> String {
     let tables = [
@@ -144,7 +144,8 @@ pub fn content(server: &Server, database: &str) -> String {
     server.psql(database, &sums.join(" UNION ALL "))
 }
 
-/// Whether every transfer is whole: accounts, tellers and branches add up to the same, and to what the history says.
+/// Returns whether every transfer is complete: the totals of accounts, tellers, branches and
+/// history agree.
 #[must_use]
 pub fn adds_up(server: &Server, database: &str) -> bool {
     let sql = "SELECT (SELECT sum(abalance) FROM pgbench_accounts) = (SELECT sum(tbalance) FROM pgbench_tellers) \
@@ -153,7 +154,7 @@ pub fn adds_up(server: &Server, database: &str) -> bool {
     server.psql(database, sql) == "t"
 }
 
-/// Names of slots and publications of Holdfast that are on a server.
+/// Returns the names of Holdfast's slots and publications on a server.
 #[must_use]
 pub fn left_behind(server: &Server, database: &str) -> String {
     server.psql(

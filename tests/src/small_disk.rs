@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// A tmpfs of its own. Dropping it unmounts it.
+/// A dedicated tmpfs, which is unmounted on drop.
 #[derive(Debug)]
 pub struct SmallDisk {
     directory: TempDir,
@@ -14,11 +14,12 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts one of each size, in bytes. `None` where mounting is not permitted, and the test that needs it may be left out: that is
-    /// so on a developer's machine only.
+    /// Mounts a tmpfs of each size, in bytes. Returns `None` if mounting is not permitted and the
+    /// test may be skipped, which is allowed only on a developer's machine.
     ///
     /// # Panics
-    /// Mounting is not permitted and `CI` is set: there, what is not tested has failed. There is no temporary directory.
+    /// If mounting is not permitted and `CI` is set, because CI must not skip tests. Also if there
+    /// is no temporary directory.
     #[must_use]
     pub fn mount_all<const N: usize>(sizes: [usize; N]) -> Option<[Self; N]> {
         let mut disks = Vec::new();
@@ -34,7 +35,7 @@ impl SmallDisk {
         disks.try_into().ok()
     }
 
-    /// Mounts one of this many bytes; the error is what `mount` says.
+    /// Mounts a tmpfs of `size` bytes. The error is the output of `mount`.
     fn mount(size: usize) -> Result<Self, String> {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let output = Command::new("mount")
@@ -50,7 +51,7 @@ impl SmallDisk {
         }
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.directory.path()
@@ -60,10 +61,10 @@ impl SmallDisk {
         self.path().join("ballast")
     }
 
-    /// Takes space away until so many bytes are left.
+    /// Fills the disk until `left` bytes remain.
     ///
     /// # Panics
-    /// The disk fails otherwise than by being full.
+    /// If the disk fails for any reason other than being full.
     pub fn fill_up_to(&self, left: usize) {
         let mut ballast = File::create(self.ballast()).expect("a file");
         let block = vec![0; 64 << 10];
@@ -79,16 +80,16 @@ impl SmallDisk {
         ballast.set_len(keep as u64).expect("a shorter file");
     }
 
-    /// Gives the space back.
+    /// Frees the filled space.
     ///
     /// # Panics
-    /// The disk fails.
+    /// If the disk fails.
     pub fn free(&self) {
         std::fs::remove_file(self.ballast()).expect("the ballast goes");
     }
 }
 
-/// Says that a test is left out, or fails it where nothing may be.
+/// Reports that a test is skipped, or fails it in CI.
 fn left_out(refusal: &str, in_ci: bool) {
     let needs = "this test mounts small tmpfs file systems: it needs root with CAP_SYS_ADMIN (a container must be started with \
                  `--cap-add SYS_ADMIN`, or `--privileged`)";
@@ -98,7 +99,8 @@ fn left_out(refusal: &str, in_ci: bool) {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily: a process that is just ending may still have a file open. What cannot be unmounted is a leftover, not a failure.
+        // Unmount lazily, because an exiting process may still have a file open. A failed unmount
+        // does not fail the test.
         let _ = Command::new("umount").arg("-l").arg(self.path()).status();
     }
 }

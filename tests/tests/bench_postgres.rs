@@ -1,10 +1,11 @@
-//! `holdfast bench postgres` on very little data: what `docs/BENCHMARKS.md` shows can be done again, and nothing is left on the server.
+//! Runs `holdfast bench postgres` on very little data. Checks that the measurements in
+//! `docs/BENCHMARKS.md` can be repeated and leave nothing on the server.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::run;
 use serde_json::Value;
 
-/// What a server has that the bench may have left.
+/// A query for the objects that the benchmark may have left on a server.
 const LEFT: &str = "SELECT concat_ws(' ', (SELECT string_agg(datname, ',') FROM pg_database WHERE datname LIKE 'holdfast%'), \
     (SELECT string_agg(slot_name, ',') FROM pg_replication_slots))";
 
@@ -66,7 +67,8 @@ fn everything_is_measured_and_nothing_is_left() {
 
 #[test]
 fn a_failed_bench_leaves_nothing_either() {
-    // Chains need the server's whole log: the bench finds out when the first databases are there.
+    // Chains need the server's full log. The benchmark detects its absence only after creating the
+    // first databases.
     let server = Server::start(Options::default().set("wal_level", "replica"));
     let to = server.dsn("postgres");
     let line = ["bench", "postgres", "--server", &to, "--json"];

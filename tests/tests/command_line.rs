@@ -1,4 +1,5 @@
-//! The command line as a user meets it: results on stdout, errors that name the thing and the way out, exit codes.
+//! The command line from a user's view: results on stdout, errors that name the object and the
+//! remedy, and exit codes.
 
 use holdfast_test_ports::free_port;
 use holdfast_tests::{Accounts, Cluster, Output, Process, Shape, run};
@@ -11,7 +12,7 @@ const SMALL: Shape = Shape {
     slots: 2,
 };
 
-/// The binary's commands against one cluster.
+/// Runs the binary's commands against one cluster.
 struct Cli {
     coordinator: String,
 }
@@ -35,7 +36,7 @@ impl Cli {
         output
     }
 
-    /// Asserts that a command fails with this exit code, and that its message holds these words.
+    /// Asserts that a command fails with this exit code, and that its message contains these words.
     fn fails(&self, line: &str, code: i32, words: &[&str]) {
         let output = self.run(line);
         assert_eq!(
@@ -50,7 +51,7 @@ impl Cli {
                 output.stderr
             );
         }
-        // A job that was followed has its own lines before it.
+        // A followed job prints its own lines before the error.
         assert!(
             output.stderr.lines().any(|it| it.starts_with("error: ")),
             "{line}: {}",
@@ -107,7 +108,7 @@ async fn bad_input_is_named_and_changes_nothing() {
         .succeeds(&format!("--json backup bank --into {into}"))
         .json();
     let end = full["as_of"].as_str().expect("an end").to_owned();
-    // The same end names the same directory.
+    // The same end time maps to the same directory.
     cli.fails(
         &format!("backup bank --into {into} --as-of {end}"),
         4,
@@ -118,7 +119,7 @@ async fn bad_input_is_named_and_changes_nothing() {
         4,
         &["not after the end of the chain"],
     );
-    // Inside the full, which has no history; and after the last layer.
+    // One time is inside the full, which has no history. The other is after the last layer.
     for (time, reason) in [
         ("2020-01-01T00:00:00Z", "without revision_history"),
         ("2999-01-01T00:00:00Z", "no backup covers that time"),
@@ -150,7 +151,8 @@ async fn bad_input_is_named_and_changes_nothing() {
     cli.fails("setting set lease_ttl_ms 1", 2, &["lease_ttl_ms", "500"]);
     cli.fails("init", 4, &["already"]);
 
-    // A time inside an incremental without history names the nearest times that work.
+    // For a time inside an incremental without history, the error names the nearest restorable
+    // times.
     tokio::time::sleep(Duration::from_millis(1200)).await;
     cli.succeeds(&format!("backup bank --into {into} --append"));
     let wall = end
@@ -214,7 +216,7 @@ async fn a_collection_outlives_its_cluster() {
     assert_eq!(restore.code, 0, "{}", restore.stderr);
     accounts.assert_restored("copy", &end).await;
 
-    // A damaged object is found, named, and never served.
+    // A damaged object is detected, reported and never served.
     let object = find(&cluster.directory().join("backups"), "hfs").expect("a span file");
     let mut bytes = std::fs::read(&object).expect("readable");
     let middle = bytes.len() / 2;

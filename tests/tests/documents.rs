@@ -1,7 +1,8 @@
-//! The pages that a new user begins with, run as they stand: a first backup, a restore in an emergency, a tour.
+//! Runs the introductory pages exactly as written: a first backup, an emergency restore and a tour.
 //!
-//! Blocks of the language `sh` run one after the other, in one shell for the page. Of a `crontab` the command of each line runs once. What is marked
-//! as `sh not-run` is only shown. [`SETUP`] has all that a command finds otherwise than a reader's: ports, and the time that is typed after `--as-of`.
+//! A page's `sh` blocks run in order in one shell. For a `crontab` block, each line's command runs
+//! once. Blocks marked `sh not-run` are skipped. [`SETUP`] contains every difference from a
+//! reader's environment: the ports, and the time given after `--as-of`.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_ports::free_port;
@@ -9,14 +10,15 @@ use holdfast_tests::holdfast_binary;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// For how many seconds a page may run: far longer than any does.
+/// A generous time limit for a page, in seconds.
 const LIMIT: &str = "600";
 
-/// The beginning of a line of the page, and what is done in the page's shell when it comes to that line: what happens to a reader in between, and
-/// what must hold by then.
+/// A line prefix, and the commands that run in the page's shell when it reaches that line. They
+/// simulate events between the steps and check the state so far.
 type Event = (&'static str, &'static str);
 
-/// What runs before the page. Its `holdfast` is the binary under test. The servers and the directory of the pages are ones of the test.
+/// The script that runs before a page. It points `holdfast` at the binary under test, and the
+/// pages' servers and directory at the test's own.
 const SETUP: &str = r#"
 set -eu
 exec 2>&1
@@ -54,7 +56,7 @@ ln -s holdfast bin/psql
 says() { test "$(psql -AtX -d "$1" -c "$2")" = "$3"; }
 "#;
 
-/// A server with the database `shop`, as the pages have it.
+/// Starts a server with the database `shop` that the pages use.
 fn shop() -> Server {
     let server = Server::start_alike(Options::default());
     server.psql("postgres", "CREATE DATABASE shop");
@@ -64,7 +66,7 @@ fn shop() -> Server {
     server
 }
 
-/// The commands of a page, with what happens in between.
+/// Returns the commands of a page, interleaved with its events.
 fn commands(page: &str, events: &[Event]) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
     let text = std::fs::read_to_string(path).expect("the page");
@@ -95,13 +97,13 @@ fn commands(page: &str, events: &[Event]) -> String {
     commands
 }
 
-/// Runs a page in a home directory of its own, with these variables.
+/// Runs a page in its own home directory, with these variables.
 fn run(page: &str, events: &[Event], variables: &[(&str, String)]) {
     let home = tempfile::tempdir().expect("a temporary directory");
     let script = home.path().join("script");
     let content = format!("{SETUP}{}", commands(page, events));
     std::fs::write(&script, content).expect("a file");
-    // It also ends what the page left in the background.
+    // `timeout` also ends any background processes of the page.
     let output = Command::new("timeout")
         .args(["--kill-after=10", LIMIT, "bash", "-x"])
         .arg(&script)
@@ -173,7 +175,7 @@ fn the_first_backup_runs() {
 }
 
 const EMERGENCY: &[Event] = &[
-    // A cluster that takes backups, and others that are taken without it.
+    // A cluster takes backups, and further backups are taken without it.
     (
         "## A table was dropped",
         r#"
@@ -190,7 +192,7 @@ holdfast backup postgres://postgres@localhost/shop INTO /backups/secret --passph
 psql -d shop -c "DROP TABLE orders"
 "#,
     ),
-    // It is dropped again, and a backup is taken before anybody notices.
+    // The table is dropped again, and a backup runs before anyone notices.
     (
         "The last backup that has",
         r#"
@@ -225,7 +227,7 @@ says shop "SELECT sum(price) FROM orders" 0
         "The schema comes back",
         r#"says shop "SELECT count(*) FROM audit.log" 1"#,
     ),
-    // The cluster may be looking at its slot.
+    // The cluster may be checking the database's slot.
     (
         "## A database was dropped",
         "until dropdb --force shop; do sleep 0.2; done",

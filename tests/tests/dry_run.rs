@@ -1,4 +1,5 @@
-//! Dry runs of PostgreSQL restores on the command line: what they say, their exit codes, and that the restore then does as they said.
+//! Dry runs of PostgreSQL restores on the command line: their output, their exit codes, and that
+//! the real restore matches them.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{Cluster, Output, Shape, register_servers, run};
@@ -11,7 +12,7 @@ fn ok(output: &Output) {
     assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
 }
 
-/// A server with a shop, and what one command makes of it.
+/// Starts a server with a shop database, and backs it up with one command.
 fn backed_up(place: &tempfile::TempDir) -> String {
     let server = Server::start(Options::default());
     server.psql(
@@ -27,7 +28,7 @@ fn backed_up(place: &tempfile::TempDir) -> String {
     into
 }
 
-/// Databases and roles: what a restore could have made.
+/// Lists the databases and roles, which a restore could have created.
 fn made(server: &Server) -> String {
     server.psql(
         "postgres",
@@ -58,7 +59,7 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
     let named = [&line[..], &["--database", "shop"]].concat();
     let before = made(&server);
 
-    // A database alone brings no roles.
+    // Restoring a single database restores no roles.
     let output = run(&[&named[..], &["--dry-run"]].concat());
     assert_eq!(output.code, 4, "{}\n{}", output.stdout, output.stderr);
     let first = output.stdout.lines().find(|it| it.contains("REFUSED"));
@@ -90,7 +91,7 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
     }
     assert_eq!(made(&server), before, "nothing was made by any of them");
 
-    // With each option the dry run says that it can be, and then it is.
+    // With each option, the dry run passes and the restore then succeeds.
     for (name, option) in [("shop_1", "--no-owner"), ("shop_2", "--skip-missing-roles")] {
         let line = [&named[..], &["--new-db-name", name, option]].concat();
         let before = made(&server);
@@ -106,7 +107,7 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
         let facts = "SELECT count(*), (SELECT relowner::regrole FROM pg_class WHERE relname = 'orders') FROM orders";
         assert_eq!(server.psql(name, facts), "500|postgres");
     }
-    // Rows are read and compared, and written nowhere.
+    // Rows are read and compared, but not written.
     let verify = [
         "--new-db-name",
         "shop_3",
@@ -117,7 +118,7 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
     ok(&run(&[&named[..], &verify].concat()));
     assert_eq!(server.psql("shop_3", "SELECT count(*) FROM orders"), "0");
 
-    // The whole brings its roles along.
+    // Restoring the whole server includes its roles.
     let output = run(&[&line[..], &["--dry-run"]].concat());
     ok(&output);
     ok(&run(&line));
@@ -125,7 +126,7 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
     assert_eq!(output.code, 4, "it is there now: {}", output.stdout);
     assert!(output.stdout.contains("REFUSED"), "{}", output.stdout);
 
-    // Single tables, another instant, and a member that there is not.
+    // Individual tables, another instant, and a member that does not exist.
     let tables = [
         &line[..],
         &["--table", "shop.public.orders", "--into-db", "postgres"],

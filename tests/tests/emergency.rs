@@ -1,4 +1,5 @@
-//! Somebody at three in the morning who remembers nothing: one command brings back what was dropped, and what rows were.
+//! Emergency restores by a user who remembers no details. One command brings back dropped objects
+//! and earlier row versions.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
@@ -12,7 +13,7 @@ const SHOP: &str = "CREATE TABLE customers (id int PRIMARY KEY, name text); INSE
     CREATE VIEW unpaid AS SELECT * FROM orders WHERE status <> 'paid';
     CREATE SCHEMA audit; GRANT USAGE ON SCHEMA audit TO app; CREATE TABLE audit.log (id int PRIMARY KEY); INSERT INTO audit.log VALUES (1)";
 
-/// A server with the database `shop`, and the role for backups that docs/POSTGRES.md shows.
+/// Starts a server with the database `shop` and the backup role from docs/POSTGRES.md.
 fn shop() -> Server {
     let server = Server::start(Options::default());
     server.psql(
@@ -26,7 +27,7 @@ fn shop() -> Server {
     server
 }
 
-/// All that belongs to `orders`, and the foreign keys that point to it.
+/// Describes everything that belongs to `orders`, and the foreign keys that reference it.
 fn orders(server: &Server) -> String {
     server.psql(
         "shop",
@@ -42,7 +43,7 @@ fn ok(output: &Output) {
     assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
 }
 
-/// The name under which a table came back beside the living one.
+/// Returns the name under which a table was restored next to the live one.
 fn new_name(output: &Output) -> &str {
     let line = output.stdout.lines().find(|it| it.starts_with("restored:"));
     let (_, name) = line.and_then(|it| it.split_once(" as ")).expect("a name");
@@ -59,7 +60,8 @@ fn one_command_without_a_cluster() {
     let before = orders(&server);
     let restore = format!("holdfast restore ./shop --to {to} --table orders");
 
-    // A dropped table is what it was. No table that lives is changed: what else went with it is named, and can be typed.
+    // A dropped table is restored exactly. No live table is changed. Other objects that were
+    // dropped with it are reported as statements to run.
     server.psql("shop", "DROP TABLE orders CASCADE");
     let output = types(&restore);
     ok(&output);
@@ -80,7 +82,7 @@ fn one_command_without_a_cluster() {
     let view = "SELECT count(*) FROM unpaid";
     assert_eq!(server.psql("shop", view), "0");
 
-    // Rows as they were lie beside the living ones, and the next statement copies them back.
+    // The old rows are restored next to the live ones, and the next statement copies them back.
     server.psql(
         "shop",
         "UPDATE orders SET status = 'lost'; DELETE FROM lines; DELETE FROM orders WHERE id < 9",
@@ -98,7 +100,7 @@ fn one_command_without_a_cluster() {
     let both = "SELECT to_regclass('orders'), to_regclass('orders_replaced')";
     assert_eq!(server.psql("shop", both), "orders|orders_replaced");
 
-    // A name that is taken is never used twice, and scripts can have it refused.
+    // A taken name is never reused, and scripts can ask for an error instead.
     ok(&types(&restore));
     let output = types(&restore);
     ok(&output);
@@ -114,7 +116,7 @@ fn one_command_without_a_cluster() {
     }
 }
 
-/// Waits until so many backups have succeeded.
+/// Waits until `times` backups have succeeded.
 async fn backed_up(cluster: &Cluster, times: usize) {
     eventually("a backup has succeeded", || async {
         let request = v1::ListJobsRequest {
@@ -172,7 +174,7 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
     ok(&cluster.command(&["schedule", "run", "nightly"]));
     backed_up(&cluster, 2).await;
 
-    // Rows as of an instant, from wherever the schedule puts its backups.
+    // Restore rows as of an instant from the schedule's collection.
     let output = cluster.command(&["restore", "--table", "orders", "--as-of", &good]);
     ok(&output);
     assert!(
@@ -184,7 +186,7 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
     let statuses = format!("SELECT DISTINCT status FROM {name}");
     assert_eq!(server.psql("shop", &statuses), "paid");
 
-    // What the newest backup does not have any more.
+    // Restore a table that the newest backup no longer contains.
     let output = cluster.command(&["backups", "show"]);
     ok(&output);
     let gone = "not in the newest backup: shop.public.lines, last as of 20";
@@ -202,7 +204,7 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
     let log = "SELECT count(*), has_schema_privilege('app', 'audit', 'USAGE'), (SELECT nspowner::regrole FROM pg_namespace WHERE nspname = 'audit') FROM audit.log";
     assert_eq!(server.psql("shop", log), "1|t|shop_owner");
 
-    // What cannot be had is refused with what can be.
+    // An impossible request is rejected with the available alternatives.
     let output = cluster.command(&["restore", "--table", "shop.public.order"]);
     assert_eq!(output.code, 3, "{}", output.stderr);
     assert!(
@@ -218,7 +220,7 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
         output.stderr
     );
 
-    // A whole database. Its slot is dropped with it, unless somebody reads it right now.
+    // Restore a whole database. Dropping it also drops its slot, unless the slot is in use.
     eventually("nobody is in the database", || async {
         let dropped = server.try_psql("postgres", "DROP DATABASE shop WITH (FORCE)");
         dropped.ok()

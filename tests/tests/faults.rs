@@ -1,4 +1,5 @@
-//! Full disks, damaged files, hostile clients: a fault is named, stays where it is, and passes when its cause does.
+//! Full disks, damaged files and hostile clients. Each fault is reported, is contained, and clears
+//! when its cause does.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::{Env, Net};
@@ -25,12 +26,12 @@ const SMALL: Shape = Shape {
 };
 const MIB: usize = 1 << 20;
 
-/// What a coordinator keeps free (its default), with some room above.
+/// The coordinator's default free-space reserve, plus some headroom.
 const COORDINATOR_DISK: usize = (256 + 48) * MIB;
 const MEMBER_DISK: usize = 96 * MIB;
 const COLLECTION_DISK: usize = 32 * MIB;
 
-/// Follows a job until it waits for room; it must say whose is wanting.
+/// Watches a job until it waits for disk space, and checks that it names the full party.
 async fn waits_for_room(cluster: &Cluster, job: u64, party: &str, full: &str) {
     let waiting = cluster
         .until(job, "waiting for room", |job| !job.waits.is_empty())
@@ -43,7 +44,8 @@ async fn waits_for_room(cluster: &Cluster, job: u64, party: &str, full: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_named_and_passes_on_coordinator_store_and_member() {
     let sizes = [COORDINATOR_DISK, MEMBER_DISK, COLLECTION_DISK];
-    // Where it cannot be tested (never in CI), the same faults are tested in each crate on a disk in memory.
+    // If mounting is not possible (never in CI), each crate still tests the same faults on an
+    // in-memory disk.
     let Some([coordinator, member, collection]) = SmallDisk::mount_all(sizes) else {
         return;
     };
@@ -60,7 +62,7 @@ async fn a_full_disk_is_named_and_passes_on_coordinator_store_and_member() {
     cluster.small_parts(256 << 10, 1 << 20).await;
     let accounts = Accounts::create(cluster.member_addresses(), "bank", 8_000, 1_000).await;
 
-    // A store without room is waited for; nothing half-written is left; the job goes on where it stopped.
+    // A job waits for a full store, leaves nothing half-written, and resumes where it stopped.
     collection.fill_up_to(3 * MIB);
     let job = cluster.backup(false, false).await;
     waits_for_room(&cluster, job, "store", "the store is full").await;
@@ -77,7 +79,7 @@ async fn a_full_disk_is_named_and_passes_on_coordinator_store_and_member() {
     let verify = run(&["verify", "--local", "--from", &cluster.collection()]);
     assert_eq!(verify.code, 0, "{}", verify.stderr);
 
-    // So is a member without room, by a restore.
+    // A restore likewise waits for a full member.
     member.fill_up_to(18 * MIB);
     let job = cluster.restore(&backup.as_of, "copy").await;
     waits_for_room(&cluster, job, "member", "the member's disk").await;
@@ -85,7 +87,8 @@ async fn a_full_disk_is_named_and_passes_on_coordinator_store_and_member() {
     cluster.succeeded(job).await;
     accounts.assert_restored("copy", &backup.as_of).await;
 
-    // A coordinator without room refuses new work, answers questions, and takes work again by itself.
+    // A coordinator with a full disk refuses new work, still answers queries, and recovers by
+    // itself.
     coordinator.fill_up_to(64 * MIB);
     let client = cluster.client();
     eventually("the coordinator notices", || async {
@@ -108,7 +111,7 @@ async fn a_full_disk_is_named_and_passes_on_coordinator_store_and_member() {
     cluster.succeeded(job.job).await;
 }
 
-/// Flips a bit in every place of a file that holds these bytes.
+/// Flips a bit in every occurrence of `marker` in a file.
 fn flip(path: &Path, marker: &[u8]) {
     let mut bytes = std::fs::read(path).expect("readable");
     let places: Vec<usize> = (0..bytes.len() - marker.len())
@@ -129,7 +132,7 @@ async fn a_coordinator_with_a_damaged_log_stays_down_and_is_replaced() {
     };
     let mut cluster = Cluster::start(shape).await;
     let accounts = Accounts::create(cluster.member_addresses(), "bank", 1_000, 200).await;
-    // Something in the log that is recognised.
+    // Put a recognisable marker into the log.
     cluster.register("a-name-to-find-in-the-log").await;
     let leader = cluster.leader().await;
     let victim = (leader + 1) % 3;
@@ -156,7 +159,7 @@ async fn a_coordinator_with_a_damaged_log_stays_down_and_is_replaced() {
         );
     }
 
-    // The other two work, and take a new one in its place.
+    // The other two keep working and accept a replacement.
     let job = cluster.backup(false, false).await;
     cluster.succeeded(job).await;
     let address = format!("127.0.0.1:{}", free_port());
@@ -196,9 +199,10 @@ fn memory(process: &Process) -> usize {
     pages.parse::<usize>().expect("a number") * 4096
 }
 
-/// What a hostile client may cost in memory at any time: some messages of the largest size.
+/// The maximum memory that a hostile client may cost at any time: a few messages of the largest
+/// size.
 const HOSTILE_MEMORY: usize = 128 * MIB;
-/// File descriptors that the processes get in the test.
+/// The file descriptor limit of the processes in this test.
 const DESCRIPTORS: usize = 256;
 
 fn connect(address: &str) -> Channel {
@@ -213,7 +217,7 @@ fn connect_over(net: Arc<dyn Net>, address: &str) -> Channel {
     channel(net, address, options).expect("an address")
 }
 
-/// Sends bytes that are no HTTP/2, or a bad one; the server ends the connection.
+/// Sends bytes that are not valid HTTP/2, and checks that the server closes the connection.
 fn send_garbage(address: &str) {
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     let noise: Vec<u8> = (0..100_000u32)
@@ -222,7 +226,7 @@ fn send_garbage(address: &str) {
     let mut framed = preface.to_vec();
     framed.extend_from_slice(&noise);
     let mut endless = preface.to_vec();
-    // A frame of headers that says it is 16 MiB long.
+    // A headers frame that claims to be 16 MiB long.
     endless.extend_from_slice(&[0xff, 0xff, 0xff, 1, 0, 0, 0, 0, 1]);
     for bytes in [
         noise.as_slice(),
@@ -233,7 +237,7 @@ fn send_garbage(address: &str) {
         let mut socket = TcpStream::connect(address).expect("a connection");
         let timeout = Some(Duration::from_secs(10));
         socket.set_read_timeout(timeout).expect("a timeout");
-        // The server may have ended the connection before all was sent.
+        // The server may close the connection before everything is sent.
         let _ = socket.write_all(bytes);
         let mut answer = Vec::new();
         let ended = socket.read_to_end(&mut answer);
@@ -247,7 +251,8 @@ fn send_garbage(address: &str) {
     }
 }
 
-/// A worker that says hello and then reports without end about leases that it does not have, and one that never says hello.
+/// Simulates a worker that says hello and then reports endlessly on leases that it does not hold,
+/// and one that never says hello.
 async fn stream_without_end(cluster: &Cluster, address: &str) {
     let hello = v1::WorkerMessage {
         body: Some(v1::worker_message::Body::Hello(v1::Hello {
@@ -278,7 +283,7 @@ async fn stream_without_end(cluster: &Cluster, address: &str) {
     let mut client = WorkerLinkClient::new(connect_over(cluster.node_net(), address));
     let answers = client.session(messages).await;
     let mut answers = answers.expect("a stream").into_inner();
-    // Answers are not read, so that they pile up on the other side.
+    // Do not read the replies, so that they pile up on the server.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let first = answers.message().await;
     assert!(first.is_ok_and(|it| it.is_some()), "a welcome");
@@ -335,7 +340,8 @@ async fn hostile_clients_cost_little_and_disturb_nobody() {
     stream_without_end(&cluster, &coordinator).await;
     grown("streams without end");
 
-    // More connections than there are file descriptors, which say nothing, or begin to and stop.
+    // Open more connections than there are file descriptors. They stay silent, or stall after a few
+    // bytes.
     let mut sockets = Vec::new();
     for process in processes {
         let limited = Command::new("prlimit")

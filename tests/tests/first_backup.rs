@@ -1,14 +1,15 @@
-//! Somebody with one PostgreSQL server, a shell and no cluster, who has read nothing. The directory has a blank in its name.
+//! A first backup by a user with one PostgreSQL server, a shell and no cluster, who has read no
+//! documentation. The directory name contains a space.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{Output, Process, left_behind, make_bank, type_line};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// How long a command may take to say or do something: far more than it needs.
+/// A generous timeout for a command's output or effect.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A server with these databases, each with a table that holds its name.
+/// Starts a server with these databases, each with a table that contains its name.
 fn server_with(databases: &[&str]) -> Server {
     let server = Server::start_alike(Options::default());
     for database in databases {
@@ -20,7 +21,7 @@ fn server_with(databases: &[&str]) -> Server {
     server
 }
 
-/// What a database was called when it was backed up.
+/// Returns the name that a database had when it was backed up.
 fn name_in(server: &Server, database: &str) -> String {
     server.psql(database, "SELECT name FROM names")
 }
@@ -44,7 +45,7 @@ impl Shell {
         output
     }
 
-    /// Asserts that a line is refused with this exit code, and with these words.
+    /// Asserts that a line fails with this exit code and these words.
     fn fails(&self, line: &str, code: i32, words: &[&str]) -> String {
         let output = self.types(line);
         assert_eq!(
@@ -60,7 +61,7 @@ impl Shell {
     }
 }
 
-/// The command that a backup says it is restored with.
+/// Returns the restore command that a backup printed.
 fn restore_line(output: &Output) -> String {
     let mut lines = output.stdout.lines();
     let line = lines.find_map(|line| line.strip_prefix("restore:"));
@@ -84,7 +85,7 @@ fn a_backup_takes_one_line_and_says_how_it_is_restored() {
     let databases = "SELECT count(*) FROM pg_database WHERE datname LIKE '%restored'";
     assert_eq!(server.psql("postgres", databases), "1");
 
-    // Once more: another full, and the command names it.
+    // A second run takes another full, and the printed command names it.
     server.psql("postgres", "DROP DATABASE shop_restored");
     server.psql("shop", "UPDATE names SET name = 'later'");
     let output = shell.succeeds(&format!("holdfast --json backup {address} INTO ./shop"));
@@ -127,7 +128,7 @@ fn a_path_is_a_collection_and_needs_no_cluster() {
         shell.succeeds(&format!("holdfast backup {address} INTO {into}"));
     }
     shell.succeeds("test -d absolute && test -d relative && test -d plain && test -d mine");
-    // Other words for the same.
+    // Alternative spellings of the same command.
     shell.succeeds(&format!("holdfast backup {address} to ./relative"));
     shell.succeeds(&format!("holdfast backup {address} ./relative"));
     let listed = shell
@@ -183,7 +184,7 @@ fn a_restore_goes_where_the_address_says() {
     assert_eq!(name_in(&other, "new"), "shop");
     restore("empty");
     assert_eq!(name_in(&other, "empty"), "shop");
-    // One that is in use stays as it is.
+    // A database that is in use is left unchanged.
     let output = restore("busy");
     assert!(
         output.stderr.contains("restored as shop"),
@@ -194,7 +195,7 @@ fn a_restore_goes_where_the_address_says() {
     assert_eq!(name_in(&other, "shop"), "shop");
     let again = format!("holdfast restore ./shop --to {}", other.dsn("shop"));
     shell.fails(&again, 1, &["database shop"]);
-    // A table by its name, as pg_restore has it, and a look without a change.
+    // Restore a table by its bare name, as with pg_restore, and do a dry run.
     other.psql("new", "DROP TABLE names");
     let to = other.dsn("new");
     shell.succeeds(&format!("holdfast restore ./shop --to {to} --table names"));
@@ -235,7 +236,7 @@ fn several_databases_are_named_with_the_command_for_each() {
     assert_eq!(name_in(&other, "shop"), "shop");
 }
 
-/// As a loop over databases makes them.
+/// The backups are taken as by a shell loop over the databases.
 #[test]
 fn databases_that_were_backed_up_one_by_one_are_told_apart() {
     let server = server_with(&["bank", "shop"]);
@@ -289,14 +290,14 @@ fn addresses_are_typed_as_for_psql() {
     shell.succeeds(&format!("holdfast backup \"{address}\" INTO ./shop"));
     shell.succeeds("holdfast restore ./shop --to \"service=west dbname=x\"");
     assert_eq!(name_in(&server, "x"), "shop");
-    // There is no database of the role's name.
+    // No database has the role's name.
     server.psql("postgres", "CREATE ROLE ann SUPERUSER LOGIN");
     let output = shell.succeeds("holdfast backup \"service=west user=ann\" INTO ./all");
     let told = "3 databases: postgres, shop, x";
     assert!(output.stderr.contains(told), "{}", output.stderr);
 }
 
-/// Everybody on a machine can list its processes.
+/// Any user of a machine can list its processes.
 #[test]
 fn a_password_in_the_command_is_pointed_out_and_not_repeated() {
     let server = server_with(&["shop"]);
@@ -320,7 +321,7 @@ fn start_backup(shell: &Shell, address: &str, name: &str, more: &[&str]) -> Proc
     process
 }
 
-/// Waits until a command says something.
+/// Waits until a command's output contains `words`.
 fn says(process: &Process, words: &str) {
     let begun = Instant::now();
     while !process.log().contains(words) {
@@ -364,7 +365,7 @@ fn a_server_that_goes_away_is_waited_for_as_long_as_one_likes() {
     press_ctrl_c(&ended);
     assert_eq!(ended.wait(PATIENCE), 130, "{}", ended.log_tail());
 
-    // Before there is a job nobody waits.
+    // Until a job exists, the command fails instead of waiting.
     let line = format!("holdfast backup '{address}' INTO ./late");
     shell.fails(&line, 5, &["cannot be reached"]);
     server.launch();

@@ -1,4 +1,4 @@
-//! One look tells: what is dead, since when, and what helps; and the logs tell each event once.
+//! One command shows what has failed, since when, and the remedy. The logs report each event once.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{Accounts, Cluster, Output, Shape, eventually};
@@ -12,14 +12,14 @@ const SHAPE: Shape = Shape {
     slots: 2,
 };
 
-/// A cluster with a source that has no backup yet.
+/// Starts a cluster with a source that has no backup yet.
 async fn start() -> Cluster {
     let cluster = Cluster::start(SHAPE).await;
     Accounts::create(cluster.member_addresses(), "bank", 100, 100).await;
     cluster
 }
 
-/// Gives a command until it ends with this code: on a busy machine a leader may be lost at any time.
+/// Repeats a command until it exits with `code`. A busy machine may lose its leader at any time.
 async fn ends_with(cluster: &Cluster, code: i32, arguments: &[&str]) -> Output {
     eventually(&format!("{arguments:?} ends with {code}"), || async {
         let output = cluster.command(arguments);
@@ -28,12 +28,12 @@ async fn ends_with(cluster: &Cluster, code: i32, arguments: &[&str]) -> Output {
     .await
 }
 
-/// Waits until `holdfast health` ends with this code.
+/// Waits until `holdfast health` exits with `code`.
 async fn health(cluster: &Cluster, code: i32) -> Output {
     ends_with(cluster, code, &["--json", "health"]).await
 }
 
-/// The problem that names something.
+/// Returns the problem that mentions `what`.
 fn problem<'a>(health: &'a Value, what: &str) -> Option<&'a Value> {
     let problems = health["problems"].as_array()?;
     let names = |problem: &&Value| problem["what"].as_str().is_some_and(|it| it.contains(what));
@@ -43,7 +43,7 @@ fn problem<'a>(health: &'a Value, what: &str) -> Option<&'a Value> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn health_names_what_is_dead_until_it_is_back_or_removed() {
     let mut cluster = start().await;
-    // A worker that is gone is noticed soon, and a slow one is not taken for gone.
+    // This lease time detects a dead worker quickly without mistaking a slow one for dead.
     let set = cluster.client().set_setting("lease_ttl_ms", 4_000).await;
     set.expect("a legal setting");
     let unprotected = health(&cluster, 8).await.json();
@@ -84,7 +84,7 @@ async fn health_names_what_is_dead_until_it_is_back_or_removed() {
         assert!(found, "{words}: {status}");
     }
 
-    // Prometheus sees it too: the series stay, and are 0.
+    // Prometheus sees it too. The series remain, with the value 0.
     let zeros = [
         format!("holdfast_coordinator_up{{node=\"{}\"", dead + 1),
         "holdfast_worker_connected{worker=\"w0-1\"".to_owned(),
@@ -99,7 +99,7 @@ async fn health_names_what_is_dead_until_it_is_back_or_removed() {
     })
     .await;
 
-    // Without one of the other two nothing would go on.
+    // Removing either of the other two would stop the cluster.
     let node = (alive + 1).to_string();
     let refused = ends_with(&cluster, 4, &["member", "remove", &node]).await;
     let named = format!("node {} at", dead + 1);
@@ -118,7 +118,7 @@ async fn health_names_what_is_dead_until_it_is_back_or_removed() {
     .await;
 }
 
-/// What all coordinators and workers have logged.
+/// Returns the log lines of all coordinators and workers.
 fn lines(cluster: &Cluster) -> Vec<String> {
     let processes = cluster.coordinators.iter().chain(&cluster.workers);
     let logs = processes.map(|process| process.log());
@@ -126,7 +126,7 @@ fn lines(cluster: &Cluster) -> Vec<String> {
     lines.collect()
 }
 
-/// Longer than anything that coordinators and workers do at intervals while nothing happens.
+/// Longer than the interval of any periodic activity in an idle cluster.
 const QUIET: Duration = Duration::from_secs(6);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -146,14 +146,15 @@ async fn the_log_has_a_line_for_each_event_and_none_for_an_idle_cluster() {
     })
     .await;
     assert_eq!(count(&format!("job {job} submitted")), 1);
-    // A leader that has just taken over may tell it once more.
+    // A new leader may log it once more.
     assert!(count(&end) <= count("taking office as the leader"));
     let all = lines(&cluster);
     let change = all.iter().find(|line| line.contains("max_jobs set to 900"));
     let change = change.expect("the change is told");
     assert!(change.contains("request{by=127.0.0.1:"), "{change}");
 
-    // What a job leaves is cleared away, and on a busy machine there may be elections, which are events. But what is told at intervals would never end.
+    // Clean-up after a job, and elections on a busy machine, may still log events. But periodic
+    // messages would never stop.
     eventually("nothing is told any more", || async {
         let before = lines(&cluster).len();
         tokio::time::sleep(QUIET).await;

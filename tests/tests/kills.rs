@@ -1,4 +1,4 @@
-//! Nothing is lost, and little is done twice, whatever process is killed with `kill -9` at whatever instant.
+//! Nothing is lost and little is repeated, whichever process gets `kill -9` at any time.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{Accounts, Cluster, Shape, eventually};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 const PART: u64 = 256 << 10;
 const SPAN: u64 = 2 << 20;
-/// Rows on each member, and their size: about 12 MB a member.
+/// The rows per member. With the row size below, each member has about 12 MB.
 const ACCOUNTS: u64 = 12_000;
 const ROW: usize = 1_000;
 
@@ -23,10 +23,10 @@ impl World {
         Self { cluster, accounts }
     }
 
-    /// Asserts that no more was read twice than one part for each stream that was lost, by the job's own figure and by what the members
-    /// say they have served.
+    /// Asserts that at most one part per lost stream was read twice, according to both the job and
+    /// the members' served bytes.
     fn assert_redo(&self, job: &v1::Job, lost_streams: u64, served: u64) {
-        // A part is closed by the first batch of rows that makes it full.
+        // A part ends with the first batch of rows that fills it.
         let part = PART + (1 << 20);
         let bound = lost_streams * part;
         assert!(
@@ -49,7 +49,7 @@ impl World {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_is_killed_in_the_middle_of_a_backup_and_of_a_restore() {
     let mut world = World::start(Shape::default()).await;
-    // No writers yet: their reads would count among the bytes that the members have served.
+    // Start no writers yet, because their reads would count as served bytes.
     let before = world.accounts.bytes_served().await;
     let job = world.cluster.backup(false, false).await;
     world.cluster.until_fraction(job, 0.2).await;
@@ -148,7 +148,7 @@ async fn every_process_is_killed_at_once_and_the_job_goes_on() {
         backup.done_weight >= stopped.done_weight,
         "progress never goes back"
     );
-    // The members count from zero again.
+    // The members' counters restart from zero.
     let served = served_until_kill + world.accounts.bytes_served().await;
     world.assert_redo(&backup, 12, served);
     world.restore_and_compare(&backup, "copy").await;

@@ -1,4 +1,5 @@
-//! Backups and restores of one PostgreSQL server without any cluster: one command, as a person would type it.
+//! Backups and restores of one PostgreSQL server without any cluster: one command, as a person
+//! would type it.
 
 use holdfast_postgres_testing::{Options, Server, SessionPooler};
 use holdfast_tests::{
@@ -174,7 +175,7 @@ fn a_full_disk_is_waited_for_and_a_second_command_is_told_by_whom() {
     };
     let server = Server::start(Options::default());
     let bank = server.create_database("bank");
-    // Rows that do not compress to nothing.
+    // Add rows that do not compress well.
     let noise = "CREATE TABLE noise AS SELECT n AS id, md5(n::text) AS noise FROM generate_series(1, 50000) AS n";
     server.psql(&bank, noise);
     disk.fill_up_to(100 << 10);
@@ -214,7 +215,8 @@ fn a_full_disk_is_waited_for_and_a_second_command_is_told_by_whom() {
     ok(&verify);
 }
 
-/// Every backup is made by a cluster of its own, and nobody but the server tells which are of the same.
+/// Each backup runs in its own cluster, so only the server identifies which backups belong
+/// together.
 #[test]
 fn old_fulls_of_each_server_expire_and_the_newest_of_each_stays() {
     let place = TestDirectory::new();
@@ -265,7 +267,7 @@ fn old_fulls_of_each_server_expire_and_the_newest_of_each_stays() {
     let listed = run(&["--json", "backups", "list", &into, "--local"]).json();
     let left = listed["chains"].as_array().expect("chains");
     assert_eq!(left.len(), 2, "{listed}");
-    // Who keeps a chain is known to a cluster only.
+    // Only a cluster knows what retains a chain.
     assert!(left.iter().all(|chain| chain["kept"].is_null()), "{listed}");
 }
 
@@ -317,7 +319,8 @@ fn what_is_wrong_is_said_without_the_password() {
     assert!(!output.stderr.contains("s3cret"), "{}", output.stderr);
 }
 
-/// Makes an authority and a server's certificate in a directory, as PostgreSQL's manual shows: that of the server is of X.509 version 1.
+/// Creates a CA and a server certificate in a directory, as the PostgreSQL manual shows. The
+/// server's certificate is X.509 version 1.
 fn make_certificates(directory: &Path) {
     let script = "
         set -e
@@ -384,7 +387,7 @@ fn authorities_of_the_system_and_the_manuals_certificates_are_enough() {
         !succeeded && said.contains("not trusted"),
         "another name: {said}"
     );
-    // Our own sessions take the text of a certificate, and pg_dump cannot.
+    // Our own sessions accept a certificate as text, but pg_dump does not.
     let text: String = (read("root.crt").iter())
         .map(|byte| format!("%{byte:02x}"))
         .collect();
@@ -409,7 +412,7 @@ fn a_pooler_of_sessions_is_a_way_to_the_server() {
         &state,
     ]);
     ok(&output);
-    // This version of PgBouncer does not pass the replication protocol on.
+    // This version of PgBouncer does not forward the replication protocol.
     assert!(
         output.stderr.contains("replication connection"),
         "{}",
@@ -423,7 +426,8 @@ fn a_pooler_of_sessions_is_a_way_to_the_server() {
     assert_eq!(content(&server, "copy"), content(&server, &bank));
 }
 
-/// A backup and a restore go on past what they cannot read or make, say so, and leave out what is excluded.
+/// Backups and restores skip and report objects that they cannot read or create, and omit excluded
+/// ones.
 #[test]
 fn one_bad_thing_never_stops_the_others() {
     let server = Server::start(Options::default());
@@ -502,7 +506,8 @@ fn one_bad_thing_never_stops_the_others() {
     assert_eq!(other.psql("less", tables), "orders");
 }
 
-/// A damaged table costs neither the others nor its database; asked for by name, it is refused with the reason.
+/// A damaged table affects neither the other tables nor its database. Requesting it by name fails
+/// with the reason.
 #[test]
 fn a_damaged_table_is_left_out_and_named() {
     let server = Server::start(Options::default().set("autovacuum", "off"));

@@ -1,4 +1,4 @@
-//! What operators do to a running cluster.
+//! Operator actions on a running cluster.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_test_ports::free_port;
@@ -70,7 +70,7 @@ async fn databases_without_tables_are_backed_up_and_restored() {
     request.target = None;
     let job = cluster.client().submit_backup(request.clone()).await;
     let full = cluster.succeeded(job.expect("a job").job).await;
-    // Also one that comes later, in an incremental.
+    // This includes a database that is created later, in an incremental.
     create_database(&members[1], "later").await;
     request.layer = Some(v1::submit_backup_request::Layer::AppendToLatest(true));
     let job = cluster.client().submit_backup(request).await;
@@ -170,7 +170,7 @@ async fn a_coordinator_with_another_key_file_is_refused_and_ends() {
         stranger.log().contains("other.key").then_some(())
     })
     .await;
-    // A member that comes back with another key does not even start.
+    // A coordinator that restarts with another key fails to start.
     let first = &mut cluster.coordinators[0];
     first.terminate(ENDS);
     let own = cluster.directory().join("cluster.key");
@@ -293,7 +293,8 @@ async fn jobs_on_overlapping_targets_do_not_disturb_each_other() {
     let first = cluster.backup(false, false).await;
     let first = cluster.succeeded(first).await;
 
-    // Two incrementals on one chain: the second is refused while the first runs, for they would continue the same layer.
+    // A second incremental on a chain is refused while the first runs, because both would continue
+    // the same layer.
     let writers = accounts.start_writers(ROW);
     tokio::time::sleep(Duration::from_secs(1)).await;
     let one = cluster.backup(true, true).await;
@@ -309,13 +310,13 @@ async fn jobs_on_overlapping_targets_do_not_disturb_each_other() {
             ),
             "{fault}"
         ),
-        // The first was quicker than the second's submission: then they do not overlap.
+        // The first finished before the second was submitted, so they do not overlap.
         Ok(two) => drop(cluster.succeeded(two.job).await),
     }
     let one = cluster.succeeded(one).await;
     writers.stop().await;
 
-    // Two restores into one name: exactly one has it.
+    // Of two restores into the same name, exactly one gets it.
     let left = cluster.restore(&first.as_of, "copy").await;
     let right = cluster
         .client()
@@ -468,7 +469,8 @@ async fn a_single_node_starts_from_the_example_configuration() {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("data").to_string_lossy().into_owned();
     let listen = format!("127.0.0.1:{}", free_port());
-    // As packages start it, but for what another node on this machine may have.
+    // Start it as the packages do, except for settings that could clash with another node on this
+    // machine.
     let arguments = [
         "start",
         "--config",

@@ -1,4 +1,5 @@
-//! Backups and restores of PostgreSQL servers by a cluster of real processes, while the application writes and processes are killed.
+//! Backups and restores of PostgreSQL servers by a cluster of real processes, while the application
+//! writes and processes are killed.
 
 use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_client::{ControlApi, v1};
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 const SOURCE: &str = "shop";
 
-/// A cluster with three workers in each zone. Parts are small, so that there are many.
+/// Starts a cluster with three workers per zone. Parts are small, so that there are many.
 async fn cluster(zones: usize) -> Cluster {
     let shape = Shape {
         coordinators: 3,
@@ -57,7 +58,7 @@ async fn start_restore(cluster: &Cluster, request: v1::SubmitRestoreRequest) -> 
     submitted.expect("a restore job").job
 }
 
-/// Five instants, with writers between them.
+/// Records five instants, with writes between them.
 async fn live(server: &Server, database: &str) -> Vec<Truth> {
     let mut truths = Vec::new();
     for _ in 0..5 {
@@ -115,7 +116,7 @@ async fn a_bank_through_kills_to_five_instants() {
     cluster.succeeded(job).await;
     cluster.coordinators[leader].restart();
 
-    // Both are merged, under a kill; the history stays where it is.
+    // Merge both layers despite a kill. The history stays in the original layers.
     let compaction = v1::SubmitBackupRequest {
         into: cluster.collection(),
         layer: Some(Layer::Compact("LATEST".to_owned())),
@@ -212,7 +213,7 @@ async fn a_server_is_killed_and_jobs_are_paused() {
     cluster.succeeded(job).await;
     assert_eq!(content(&server, "again"), truth);
 
-    // What a cancelled restore made is gone, and it can be repeated at once.
+    // A cancelled restore leaves nothing behind, and can be repeated immediately.
     let request = v1::SubmitRestoreRequest {
         new_db_name: "third".to_owned(),
         ..request
@@ -248,7 +249,7 @@ async fn a_fleet_is_cut_at_one_time_and_restored_onto_others() {
     }
     let mut cluster = cluster(2).await;
     register_servers(&cluster, SOURCE, &[("west", &west, 0), ("east", &east, 1)]).await;
-    // Nobody but the workers of its zone goes to a member.
+    // Only the workers in a member's zone connect to it.
     for worker in &mut cluster.workers[3..] {
         worker.kill();
     }
@@ -303,7 +304,7 @@ async fn tables_holds_and_bad_input() {
     register_servers(&cluster, SOURCE, &[("m0", &server, 0)]).await;
     let client = cluster.client();
 
-    // What is refused, and why.
+    // Check the rejected requests and their reasons.
     let wrong = v1::SubmitBackupRequest {
         as_of: "-10s".to_owned(),
         ..backup(&cluster, false, false)
@@ -361,7 +362,7 @@ async fn tables_holds_and_bad_input() {
         assert!(output.stderr.contains("closed"), "{}", output.stderr);
     }
 
-    // Without a chain nothing is held, and nothing can be appended.
+    // Without a chain there is no hold, and nothing can be appended.
     let alone = v1::SubmitBackupRequest {
         start_chain: Some(false),
         target: databases(&["app"]),
@@ -382,7 +383,7 @@ async fn tables_holds_and_bad_input() {
         .expect_err("no chain was started");
     assert!(fault.hint.is_some(), "{fault}");
 
-    // Tables into a database that exists.
+    // Restore tables into an existing database.
     server.psql("postgres", "CREATE DATABASE other TEMPLATE template0");
     let tables = Some(v1::Target {
         databases: Vec::new(),
@@ -397,7 +398,7 @@ async fn tables_holds_and_bad_input() {
     let orders = "SELECT count(*), sum(id), count(DISTINCT v) FROM sales.orders";
     assert_eq!(server.psql("other", orders), "1000|500500|1000");
     assert_eq!(server.psql("other", "SELECT * FROM loose"), "a\na");
-    // Once more, onto what exists.
+    // Restore again, onto the existing tables.
     let job = start_restore(&cluster, request).await;
     let failed = cluster.until_over(job, "failed").await;
     let fault = failed.error.expect("a reason");
@@ -458,7 +459,8 @@ async fn a_member_moves_while_a_job_waits_for_it_and_leaves_no_hold_behind() {
     let slots = left_behind(&old, "app");
     assert!(!slots.is_empty(), "a chain holds the log");
 
-    // Nobody listens there. The job waits, and goes on where the member is now: the same server by another name, with the chain's hold.
+    // Nothing listens at this address. The job waits, then continues at the member's new address.
+    // That is the same server under another name, so it has the chain's hold.
     let nowhere = holdfast_test_ports::free_port();
     move_to(format!("postgres://postgres@127.0.0.1:{nowhere}/postgres")).await;
     let job = start_backup(&cluster, backup(&cluster, true, false)).await;
@@ -479,7 +481,7 @@ async fn a_member_moves_while_a_job_waits_for_it_and_leaves_no_hold_behind() {
     .await;
     assert_eq!(left_behind(&old, "app"), slots);
 
-    // Another server. The old one is down, and what is left there is listed until it answers.
+    // Move to another server. The old one is down, and its leftovers are listed until it responds.
     old.stop();
     move_to(new.dsn("postgres")).await;
     let left = left_on().await;
@@ -500,7 +502,7 @@ async fn a_member_moves_while_a_job_waits_for_it_and_leaves_no_hold_behind() {
     assert!(fault.is_err(), "the chain cannot go on at another server");
 }
 
-/// `holdfast job show`, as people and as programs see it.
+/// Returns the output of `holdfast job show` as text and as JSON.
 fn shown(cluster: &Cluster, job: u64) -> (String, serde_json::Value) {
     let address = &cluster.coordinator_addresses()[0];
     let line = ["--coordinator", address, "job", "show", &job.to_string()];
@@ -515,8 +517,8 @@ async fn a_job_tells_what_it_is_busy_with_and_what_did_not_go_as_usual() {
     let server = Server::start(Options::default());
     server.psql("postgres", "CREATE ROLE gone_role");
     server.psql("postgres", "CREATE DATABASE app TEMPLATE template0");
-    // An index build that waits while a file is there. Its table has no key: adding one would wait
-    // for the build's lock whenever the build starts first.
+    // The index build waits while a gate file exists. Its table has no key, because adding one
+    // would wait for the build's lock whenever the build starts first.
     server.psql(
         "app",
         "CREATE TABLE parent (id int PRIMARY KEY, o oid);

@@ -1,4 +1,5 @@
-//! Chains that expire, with real processes: a leader that is killed meanwhile, a collection of several stores, and objects that are locked.
+//! Chain expiry with real processes: a leader killed during the expiry, a collection of several
+//! stores, and locked objects.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_store_testing::Seaweed;
@@ -17,7 +18,7 @@ async fn start(coordinators: usize, zones: usize) -> (Cluster, Accounts) {
         slots: 2,
     };
     let cluster = Cluster::start(shape).await;
-    // Many small objects.
+    // Produce many small objects.
     cluster.small_parts(16 << 10, 256 << 10).await;
     let accounts = Accounts::create(cluster.member_addresses(), "bank", ACCOUNTS, ROW).await;
     (cluster, accounts)
@@ -34,7 +35,8 @@ async fn backup(cluster: &Cluster, stores: &[String], layer: Layer) -> v1::Job {
     cluster.succeeded(submitted.expect("a job").job).await
 }
 
-/// The expiry's job, once nobody needs any more the chains that are to go: what their jobs have left is swept after a lease's time.
+/// Submits an expiry once the chains to remove are no longer in use, and returns its job. The
+/// leftovers of their jobs are swept after one lease period.
 async fn expire(cluster: &Cluster, stores: &[String], count: usize) -> u64 {
     let request = v1::ExpireBackupsRequest {
         collection: stores[0].clone(),
@@ -87,7 +89,7 @@ async fn the_leader_is_killed_while_chains_are_removed() {
     let expire_dry = ["backups", "expire", &home, "--keep-fulls", "1", "--dry-run"];
     let mut arguments = vec!["--coordinator", &coordinator];
     arguments.extend(expire_dry);
-    // What the backups have left is swept first: until then they need their chains.
+    // The backups need their chains until their leftovers are swept.
     eventually("only a store is missing", || async {
         let dry = run(&arguments);
         assert_eq!(dry.code, 0, "{}", dry.stderr);
@@ -103,7 +105,7 @@ async fn the_leader_is_killed_while_chains_are_removed() {
     let removed: Vec<&str> = done.expired.iter().map(|it| it.subdir.as_str()).collect();
     assert_eq!(removed, [before[0].as_str(), &before[1]]);
     assert_eq!(listed(&home), [before[2].as_str()]);
-    // No object of them is left in either store.
+    // None of their objects remains in either store.
     for place in ["home", "zone"] {
         for gone in &before[..2] {
             for below in [gone.clone(), format!("incrementals/{gone}")] {
@@ -123,7 +125,8 @@ async fn the_leader_is_killed_while_chains_are_removed() {
     accounts.assert_restored("copy", &last.as_of).await;
 }
 
-/// With localities, a key and history: a compaction under which every process but the members is killed, restores through it and past it, and its end.
+/// Uses localities, a key and history. Kills every process except the members during a compaction,
+/// restores to points inside and after the merged layer, and expires the chain.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_chain_is_compacted_under_kills_and_expires_whole() {
     let (mut cluster, accounts) = start(1, 2).await;
@@ -162,7 +165,8 @@ async fn a_chain_is_compacted_under_kills_and_expires_whole() {
     for (number, request) in requests.iter().enumerate() {
         let job = client.submit_backup(request.clone()).await.expect("a job");
         instants.push(cluster.succeeded(job.job).await.as_of);
-        // What is in no full, so that there is something to merge; and an instant inside the history.
+        // Add data that is in no full, so that there is something to merge. Also record an instant
+        // inside the history.
         let late = format!("late{number}");
         Accounts::create(cluster.member_addresses(), &late, ACCOUNTS / 2, ROW).await;
         let writers = accounts.start_writers(ROW);
@@ -178,7 +182,7 @@ async fn a_chain_is_compacted_under_kills_and_expires_whole() {
         process.kill();
         process.restart();
     }
-    // The chain goes on meanwhile.
+    // The chain continues meanwhile.
     let next = eventually("the next incremental is accepted", || async {
         client.submit_backup(requests[3].clone()).await.ok()
     })
@@ -217,13 +221,13 @@ async fn a_chain_is_compacted_under_kills_and_expires_whole() {
         subdir: chain.subdir.clone(),
         encryption: encryption.clone(),
     };
-    // What the killed workers have left lies there until it is swept, after a lease's time.
+    // The killed workers' objects remain until they are swept, after one lease period.
     eventually("all lies where it belongs", || async {
         let seen = client.check_residency(residency.clone()).await;
         (seen.expect("looked at").violations_total == 0).then_some(())
     })
     .await;
-    // Inside what was merged, at its end, and after it.
+    // Restore to instants inside the merged range, at its end, and after it.
     for number in [2, 4, 5] {
         let (instant, name) = (&instants[number], format!("copy{number}"));
         let restore = v1::SubmitRestoreRequest {

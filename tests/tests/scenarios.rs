@@ -1,5 +1,6 @@
-//! Scripts of the simulator (`sim/src/scenario.rs`), one for one, with real processes and a real PostgreSQL behind a proxy that can be cut. What the simulator shows
-//! of thousands of worlds is shown of this one.
+//! Runs the simulator's scenarios (`sim/src/scenario.rs`) with real processes and a real PostgreSQL
+//! behind a proxy that can be cut. This confirms on a real system what the simulator shows for
+//! thousands of simulated ones.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Proxy, Server};
@@ -7,14 +8,14 @@ use holdfast_tests::{Cluster, Pgbench, Shape, adds_up, eventually, server_with_b
 use std::time::Duration;
 
 const SOURCE: &str = "shop";
-/// A worker reads this slowly, so that things happen in the middle.
+/// The workers' read rate. It is low, so that faults hit mid-job.
 const BYTES_PER_SECOND: u64 = 2 << 20;
 const LEASE: Duration = Duration::from_secs(2);
 const PART: u64 = 128 << 10;
-/// What one stream may do again: a part, which is closed by the first rows that make it full.
+/// The bytes that one stream may repeat: one part, which ends with the first rows that fill it.
 const REDONE: u64 = PART + (1 << 20);
 
-/// A cluster, a server that is written to all the while, and the proxy between the two.
+/// A cluster, a server under continuous writes, and the proxy between them.
 struct World {
     cluster: Cluster,
     server: Server,
@@ -85,7 +86,8 @@ impl World {
         submitted.expect("a backup job").job
     }
 
-    /// Waits for the backup, restores it beside the original, and sees that no transfer was cut in half.
+    /// Waits for the backup, restores it next to the original, and checks that no transfer is
+    /// partial.
     async fn succeeds(self, job: u64) -> v1::Job {
         let done = self.cluster.succeeded(job).await;
         self.writers.stop();
@@ -116,7 +118,8 @@ impl World {
     }
 }
 
-/// `zombie`: a worker is frozen for longer than its lease and then goes on. It is fenced, and what it wrote is swept.
+/// `zombie`: a worker is frozen for longer than its lease and then resumes. It is fenced, and its
+/// objects are swept.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_slept_through_its_lease_is_fenced() {
     let world = World::start().await;
@@ -137,7 +140,8 @@ async fn a_worker_that_slept_through_its_lease_is_fenced() {
     assert!(done.bytes_redone <= 2 * REDONE, "{}", done.bytes_redone);
 }
 
-/// `leader-lost`: the leader dies again and again, at last when the backup is about to finish. Nothing is done again.
+/// `leader-lost`: the leader dies repeatedly, the last time just before the backup finishes. No
+/// work is repeated.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_dies_again_and_again_until_the_manifest() {
     let mut world = World::start().await;
@@ -153,7 +157,7 @@ async fn the_leader_dies_again_and_again_until_the_manifest() {
     assert_eq!(done.bytes_redone, 0, "workers keep what they hold");
 }
 
-/// `rolling-restart`: coordinators are restarted in good order, one after the other, while a backup runs.
+/// `rolling-restart`: coordinators are restarted cleanly, one at a time, while a backup runs.
 #[tokio::test(flavor = "multi_thread")]
 async fn coordinators_are_restarted_in_turn() {
     let mut world = World::start().await;
@@ -168,7 +172,7 @@ async fn coordinators_are_restarted_in_turn() {
     assert_eq!(done.bytes_redone, 0, "workers keep what they hold");
 }
 
-/// `pause-storm`: paused and resumed again and again; every pause holds what it promises.
+/// `pause-storm`: a job is paused and resumed repeatedly, and every pause keeps its guarantees.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_is_paused_and_resumed_again_and_again() {
     let world = World::start().await;
@@ -176,7 +180,7 @@ async fn a_job_is_paused_and_resumed_again_and_again() {
     let mut pauses = 0;
     for fraction in [0.1, 0.3, 0.5, 0.7] {
         world.cluster.until_fraction(job, fraction).await;
-        // It may have come to its end meanwhile.
+        // The job may have finished meanwhile.
         if world.cluster.control(job, "pause").await.is_err() {
             break;
         }
@@ -199,7 +203,8 @@ async fn a_job_is_paused_and_resumed_again_and_again() {
     world.succeeds(job).await;
 }
 
-/// `fuzzy-base` with the drawn class `source-connections`: every connection to the server is cut again and again while it is read.
+/// `fuzzy-base` with the fault class `source-connections`: all connections to the server are cut
+/// repeatedly while it is read.
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_to_the_source_are_cut_again_and_again() {
     let world = World::start().await;

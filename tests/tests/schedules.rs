@@ -1,4 +1,5 @@
-//! Backups on schedule, by real processes: a pair from its first full on, what becomes of its runs when the leader is killed, and what follows a chain.
+//! Scheduled backups with real processes: a schedule pair from its first full, its runs when the
+//! leader is killed, and what happens when a chain ends.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Env;
@@ -33,7 +34,8 @@ impl World {
         }
     }
 
-    /// The same, but no regular time comes while a test runs. That of the next full is long after that of the next incremental: it would be waited for.
+    /// Returns a schedule request with no scheduled time during the test. The next full is due long
+    /// after the next incremental, which would otherwise wait for it.
     fn seldom(&self) -> v1::CreateScheduleRequest {
         let later = Env::system().clock.now().plus(Millis(180 * DAY));
         v1::CreateScheduleRequest {
@@ -44,7 +46,7 @@ impl World {
         }
     }
 
-    /// Makes the pair: its incrementals, and its fulls.
+    /// Creates a schedule pair. Returns the ids of the incremental and the full schedule.
     async fn create(&self, request: v1::CreateScheduleRequest) -> (u64, u64) {
         let client = self.cluster.client();
         let made = client.create_schedule(request).await.expect("a schedule");
@@ -75,7 +77,7 @@ impl World {
         answer.unwrap_or_else(|fault| panic!("{verb}: {fault}"))
     }
 
-    /// The jobs of a schedule, newest first.
+    /// Returns a schedule's jobs, newest first.
     async fn runs(&self, schedule: u64) -> Vec<v1::Job> {
         let request = v1::ListJobsRequest {
             all: true,
@@ -86,7 +88,7 @@ impl World {
         listed.map(|listed| listed.jobs).unwrap_or_default()
     }
 
-    /// Waits until a schedule has run this often, and its last run has succeeded.
+    /// Waits until a schedule has run `times` times and its last run has succeeded.
     async fn ran(&self, schedule: u64, times: usize) -> v1::Job {
         let what = format!("run {times} of schedule {schedule}");
         let job = eventually(&what, || async {
@@ -97,7 +99,7 @@ impl World {
         self.cluster.succeeded(job).await
     }
 
-    /// Waits until the incrementals' schedule has its first regular time.
+    /// Waits until the incremental schedule has its first scheduled time.
     async fn until_active(&self, schedule: u64) -> v1::Schedule {
         eventually("incrementals are taken", || async {
             let found = self.schedule(schedule).await?;
@@ -112,7 +114,7 @@ impl World {
 async fn a_pair_takes_a_full_first_and_then_incrementals_on_it() {
     let world = World::start().await;
     let (incremental, full) = world.create(world.request()).await;
-    // The cadence of fulls was chosen by the cluster: the first is taken at once.
+    // The cluster chose the cadence of fulls, so the first one is taken immediately.
     let first = world.ran(full, 1).await;
     assert_eq!(first.schedule, full);
     let found = world.until_active(incremental).await;
@@ -174,7 +176,7 @@ async fn a_run_is_made_once_whoever_leads() {
     world.until_active(incremental).await;
     for round in 1..=3 {
         world.control(incremental, "run").await;
-        // At whatever instant of the run this is.
+        // Kill the leader at an arbitrary point of the run.
         let leader = world.cluster.leader().await;
         world.cluster.coordinators[leader].kill();
         world.ran(incremental, round).await;
@@ -186,7 +188,7 @@ async fn a_run_is_made_once_whoever_leads() {
     assert_eq!(dues.len(), 3);
 }
 
-/// A server with a table of one row in database `app`, and its schedule, which has a full and an incremental.
+/// A server with a one-row table in database `app`, and its pair of full and incremental schedules.
 struct ScheduledServer {
     world: World,
     server: Server,
@@ -220,7 +222,8 @@ impl ScheduledServer {
         }
     }
 
-    /// Has an incremental taken that finds no log: a full follows at once, and the next incremental goes on with it.
+    /// Runs an incremental that finds no log. Checks that a full follows immediately and that the
+    /// next incremental builds on it.
     async fn goes_on_with_another_chain(&self) {
         let world = &self.world;
         world.control(self.incremental, "run").await;
@@ -321,7 +324,7 @@ async fn what_a_schedule_cannot_be_is_refused_by_name() {
             |it| it.on_execution_failure = "hope".into(),
             "on_execution_failure",
         ),
-        // What is no URI may hold a secret all the same, and is not repeated.
+        // Text that is not a URI may still contain a secret, so the error does not repeat it.
         (|it| it.into = "nonsense".into(), "not a URI"),
     ];
     for (change, text) in cases {

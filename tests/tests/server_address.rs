@@ -1,4 +1,4 @@
-//! Addresses of PostgreSQL servers as people have them: in the environment, in service files and in password files.
+//! PostgreSQL server addresses from the environment, service files and password files.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_ports::free_port;
@@ -9,7 +9,8 @@ use std::process::Command;
 
 const PASSWORD: &str = "s3cret: of \\ the fleet";
 
-/// A server where the role `backup` needs its password, and the home directory of somebody who has it in files.
+/// A server on which the role `backup` needs a password, and a home directory whose files contain
+/// it.
 struct Scene {
     server: Server,
     home: tempfile::TempDir,
@@ -48,7 +49,8 @@ impl Scene {
         set_permissions(self.path(".pgpass"), Permissions::from_mode(mode)).expect("chmod");
     }
 
-    /// Runs a command with these variables, and none of PostgreSQL's that the test itself has; whether it succeeded, and what it said.
+    /// Runs a command with these variables and none of the test's own PostgreSQL variables. Returns
+    /// whether it succeeded, and its output.
     fn run(&self, arguments: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
         let mut command = Command::new(holdfast_binary());
         for (name, _) in std::env::vars_os() {
@@ -89,7 +91,7 @@ fn servers_are_found_by_variables_services_sockets_and_lists() {
     assert!(succeeded, "{said}");
     let address = format!("postgres://backup@127.0.0.1:{port}: host from PGHOST");
     assert!(said.contains(&address), "{said}");
-    // What a shell makes of a variable that is not set.
+    // An unset shell variable expands to an empty address.
     let (succeeded, said) = scene.backup("", "refused", &variables);
     assert!(!succeeded && said.contains("is empty"), "{said}");
 

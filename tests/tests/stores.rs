@@ -1,4 +1,5 @@
-//! Backups into object stores, with real processes: killed ones, stores that are gone for a while, and stores of several localities.
+//! Backups into object stores with real processes: killed processes, temporary store outages, and
+//! stores for several localities.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_store_testing::{Seaweed, SeaweedOptions};
@@ -23,7 +24,7 @@ async fn start(zones: usize) -> (Cluster, Accounts) {
     (cluster, accounts)
 }
 
-/// The URIs of a collection, the default store's first.
+/// The URIs of a collection, with the default store first.
 type Stores = [String];
 
 async fn backup(cluster: &Cluster, stores: &Stores, layer: Layer) -> u64 {
@@ -50,7 +51,7 @@ async fn restore(cluster: &Cluster, stores: &Stores, as_of: &str, name: &str) {
         .await;
 }
 
-/// Restores to each of the instants, compares, and verifies the chain.
+/// Restores to each instant, compares the result, and verifies the chain.
 async fn assert_comes_back(
     cluster: &Cluster,
     accounts: &Accounts,
@@ -70,7 +71,7 @@ async fn assert_comes_back(
     cluster.succeeded(verify.expect("a job").job).await;
 }
 
-/// Asserts that a text is nowhere below a directory.
+/// Asserts that no file below a directory contains `secret`.
 fn assert_absent(directory: &Path, secret: &str) {
     for entry in std::fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();
@@ -105,13 +106,13 @@ async fn a_whole_cycle_on_s3_with_kills_and_no_secret_anywhere() {
     let instants = [&full.as_of, &middle, &incremental.as_of];
     assert_comes_back(&cluster, &accounts, &stores, &instants).await;
 
-    // Whoever names no store gets the one that was backed up into, and needs no key of it.
+    // A restore that names no store uses the one that was backed up into, and needs no credentials.
     let found = cluster.command(&["restore", "--database", "bank", "--new-db-name", "found"]);
     assert_eq!(found.code, 0, "{}\n{}", found.stdout, found.stderr);
     assert!(!found.stderr.contains(weed.secret()), "{}", found.stderr);
     accounts.assert_restored("found", &incremental.as_of).await;
 
-    // What people see has the place, and not the key.
+    // User-facing output shows the address but not the secret.
     let shown = run(&["backups", "list", &stores[0], "--local"]);
     assert_eq!(shown.code, 0, "{}", shown.stderr);
     let jobs = cluster.client().list_jobs(v1::ListJobsRequest::default());
@@ -125,7 +126,7 @@ async fn a_whole_cycle_on_s3_with_kills_and_no_secret_anywhere() {
     let fault = cluster.client().show_backup(unknown).await;
     let fault = fault.expect_err("no such chain").to_string();
     assert!(!fault.contains(weed.secret()), "{fault}");
-    // Nor do files: raft's log, snapshots, logs of processes.
+    // The Raft log, snapshots and process logs do not contain it either.
     assert_absent(cluster.directory(), weed.secret());
 }
 
@@ -153,7 +154,8 @@ async fn a_store_that_is_killed_is_waited_for() {
     accounts.assert_restored("copy", &full.as_of).await;
 }
 
-/// A default retention in compliance mode: nobody, root included, can overwrite or remove anything, from the first claim to what dead jobs leave.
+/// The bucket has a default retention in compliance mode. Not even root can overwrite or remove an
+/// object, from the first claim to the leftovers of dead jobs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_whole_cycle_in_a_bucket_where_nothing_can_be_removed() {
     let weed = Seaweed::shared();
@@ -162,7 +164,7 @@ async fn a_whole_cycle_in_a_bucket_where_nothing_can_be_removed() {
     let (mut cluster, accounts) = start(2).await;
     let stores = [weed.uri(&bucket, "")];
 
-    // A job that is cancelled in the middle leaves what it wrote, and is over all the same.
+    // A job that is cancelled part way leaves its objects behind, but still ends.
     let job = backup(&cluster, &stores, Layer::Full(true)).await;
     cluster.until_fraction(job, 0.2).await;
     cluster.control(job, "cancel").await.expect("is cancelled");
@@ -229,7 +231,7 @@ async fn data_of_each_locality_stays_in_its_bucket_and_comes_back() {
     let job = backup(&cluster, &stores, Layer::AppendToLatest(true)).await;
     let last = cluster.succeeded(job).await;
 
-    // Another set of localities does not continue the chain.
+    // A different set of localities cannot continue the chain.
     let request = v1::SubmitBackupRequest {
         into: weed.uri(&home, ""),
         layer: Some(Layer::AppendToLatest(true)),
@@ -239,7 +241,7 @@ async fn data_of_each_locality_stays_in_its_bucket_and_comes_back() {
     let fault = fault.expect_err("other localities").to_string();
     assert!(fault.contains("localities"), "{fault}");
 
-    // What was swept of the killed worker's is gone before it is looked.
+    // Wait until the killed worker's objects have been swept.
     let shown = eventually("everything lies where it belongs", || async {
         let arguments = [
             "backups",
@@ -300,7 +302,7 @@ async fn a_connection_stands_for_a_place_and_is_checked_by_every_worker() {
         checked.stdout
     );
 
-    // The right secret: the place is the same, so that it may be changed at any time.
+    // Set the correct secret. The address is unchanged, so this is allowed at any time.
     std::fs::write(&file, weed.uri(&bucket, "")).expect("a file");
     let altered = holdfast(&["connection", "alter", "vault", "--uri-file", path]);
     assert_eq!(altered.code, 0, "{}", altered.stderr);
@@ -349,7 +351,7 @@ async fn a_connection_stands_for_a_place_and_is_checked_by_every_worker() {
 async fn a_connection_check_tells_workers_that_look_at_different_places() {
     let (cluster, _) = start(2).await;
     let coordinator = cluster.coordinator_addresses().join(",");
-    // A store in memory is another one in each process.
+    // Each process has its own separate in-memory store.
     let arguments = [
         "--coordinator",
         &coordinator,

@@ -1,5 +1,8 @@
-//! Processes of one release take the place of those of another, while jobs run. `cargo xtask upgrade` starts the cluster with the last release, whose
-//! binary `HOLDFAST_RELEASED_BIN` names. Without it every process is of today, and is only restarted.
+//! Replaces the processes of one release with those of another while jobs run.
+//!
+//! `cargo xtask upgrade` starts the cluster with the last release, whose binary is in
+//! `HOLDFAST_RELEASED_BIN`. Without that variable, every process uses the current build and is only
+//! restarted.
 
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
 use holdfast_env::Env;
@@ -20,15 +23,16 @@ const SHAPE: Shape = Shape {
     workers_per_zone: 2,
     slots: 2,
 };
-/// How long a process takes to stop, and a schedule to run, at most.
+/// The timeout for a process to stop or a schedule to run.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// A worker reads so many bytes of the archive's source in a second, so that its backup lasts while most processes are replaced.
+/// The read rate of the archive's source, in bytes per second. It makes that backup last while most
+/// processes are replaced.
 const SLOWLY: u64 = 150 << 10;
-/// The same in the gate, which has less time.
+/// The read rate in CI, which has less time.
 const LESS_SLOWLY: u64 = 768 << 10;
-/// Transfers that are written between two backups.
+/// The number of transfers written between two backups.
 const TRANSFERS: u64 = 100;
-/// Entries of the log that a coordinator may be behind the leader.
+/// The number of log entries by which a coordinator may lag behind the leader.
 const NEAR: u64 = 100;
 
 struct World {
@@ -37,12 +41,13 @@ struct World {
     bank: String,
     /// The schedule of incrementals.
     schedule: u64,
-    /// What there was before each backup of the schedule.
+    /// The state before each of the schedule's backups.
     truths: Vec<Truth>,
 }
 
 impl World {
-    /// Starts a cluster of this binary, with a schedule that has its first full. The archive's source is read at this rate.
+    /// Starts a cluster from `binary`, with a schedule that has taken its first full. The archive's
+    /// source is read at `archive_rate`.
     async fn start(binary: &Path, archive_rate: u64) -> Self {
         let cluster = Cluster::start_binary(binary, SHAPE, |_| {}).await;
         let client = cluster.client();
@@ -92,7 +97,7 @@ impl World {
         }
     }
 
-    /// Begins a backup that takes long.
+    /// Starts a long-running backup.
     async fn begin_archive(&self) -> u64 {
         let directory = self.cluster.directory().join("archive");
         let request = v1::SubmitBackupRequest {
@@ -106,7 +111,7 @@ impl World {
         submitted.expect("a backup job").job
     }
 
-    /// Has the application write, and the schedule take an incremental.
+    /// Lets the application write, then runs the schedule's incremental.
     async fn write_and_back_up(&mut self) {
         let transfers = || -> u64 {
             let count = "SELECT count(*) FROM pgbench_history";
@@ -126,21 +131,21 @@ impl World {
         self.cluster.succeeded(job).await;
     }
 
-    /// Restarts a coordinator from this binary, and waits until the next one may go.
+    /// Restarts a coordinator from `binary`, and waits until it is safe to restart the next one.
     async fn replace_coordinator(&mut self, index: usize, binary: &Path) {
         self.cluster.coordinators[index].replace_binary(binary, PATIENCE);
         let client = self.client_of(index);
         eventually("a coordinator has caught up", || async {
             let status = client.cluster_status().await.ok()?;
             let leader = status.coordinators.iter().find(|it| it.leader)?;
-            // Without an answer of the leader nobody knows its index.
+            // The leader's index is unknown until the leader responds.
             let index = leader.matched_index;
             (index > 0 && status.applied_index + NEAR >= index).then_some(())
         })
         .await;
     }
 
-    /// A client of one coordinator.
+    /// Returns a client for one coordinator.
     fn client_of(&self, index: usize) -> GrpcClient {
         let addresses = &self.cluster.coordinator_addresses()[index..=index];
         GrpcClient::new(Env::system(), addresses, ClientOptions::default()).expect("an address")
@@ -194,7 +199,8 @@ impl World {
         assert!(self.refuses_plaintext(0).await);
     }
 
-    /// Says where the backups of the schedule are made, which earlier releases cannot change.
+    /// Returns a request to change the schedule's execution locality, which earlier releases do not
+    /// support.
     fn new_change(&self) -> v1::AlterScheduleRequest {
         v1::AlterScheduleRequest {
             schedule: self.schedule,
@@ -241,7 +247,7 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     let archive = world.begin_archive().await;
 
     if is_upgrade {
-        // The way back is open until the last coordinator is replaced.
+        // A rollback is possible until the last coordinator is replaced.
         world.replace_coordinator(0, &today).await;
         world.replace_coordinator(0, &before).await;
     }
@@ -269,7 +275,7 @@ async fn jobs_go_on_while_every_process_is_replaced() {
         .await;
     }
 
-    // All of a zone together: jobs wait for them.
+    // Replace all workers of a zone at once. Jobs wait for them.
     for worker in &mut world.cluster.workers {
         worker.terminate(PATIENCE);
     }

@@ -1,4 +1,5 @@
-//! How the stores of a collection are reached, as the ledger holds it: what is shown in clear, and the rest sealed.
+//! Access data for a collection's stores, as the ledger stores it. Displayable parts are in clear,
+//! and the rest is sealed.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,33 +8,34 @@ use crate::locality::{Locality, Tier};
 use crate::seal::SealedBytes;
 use crate::time::Timestamp;
 
-/// A store that takes the data of one locality.
+/// A store that receives the data of one locality.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalityStore {
-    /// The tier that it is for.
+    /// The tier that it serves.
     pub tier: Tier,
     /// Its address, without secrets.
     pub address: String,
 }
 
-/// How a collection is reached, besides by the address of its default store.
+/// The data needed to reach a collection, in addition to its default store's address.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CollectionAccess {
-    /// Stores of single localities: the default store is number 0, and these are numbered from 1.
+    /// The locality stores, numbered from 1. The default store is number 0.
     #[serde(default)]
     pub localities: Vec<LocalityStore>,
-    /// External connections that the URIs lead through. They can be altered, so that secrets are renewed; to another place only while no job
-    /// uses them.
+    /// The external connections that the URIs refer to. Their secrets can be renewed at any time.
+    /// Their address can change only while no job uses them.
     #[serde(default)]
     pub connections: Vec<ConnectionName>,
-    /// All URIs as they were given, with parameters and secrets, a line each: sealed for the address of the default store. `None` if the
-    /// addresses say all.
+    /// The original URIs with parameters and secrets, one per line, sealed for the default store's
+    /// address. `None` if the addresses are sufficient.
     #[serde(default)]
     pub sealed: Option<SealedBytes>,
 }
 
 impl CollectionAccess {
-    /// The number of the store that takes the data of a place: of its most specific tier that has one, otherwise the default.
+    /// Returns the number of the store for a locality's data: the store of its most specific tier
+    /// that has one, otherwise the default.
     #[must_use]
     pub fn store_of(&self, place: &Locality) -> u16 {
         let tiers = self.localities.iter().map(|store| &store.tier);
@@ -41,7 +43,7 @@ impl CollectionAccess {
         found.and_then(|at| u16::try_from(at).ok()).unwrap_or(0)
     }
 
-    /// The tiers that have stores, in the order of their numbers.
+    /// Returns the tiers that have stores, in store order.
     #[must_use]
     pub fn tiers(&self) -> Vec<Tier> {
         let stores = self.localities.iter();
@@ -49,18 +51,18 @@ impl CollectionAccess {
     }
 }
 
-/// A stored URI that others are built on.
+/// An external connection: a stored URI that other URIs build on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectionRecord {
     /// Its name, unique in the cluster.
     pub name: ConnectionName,
-    /// Where it leads, without parameters that do not say where.
+    /// The address, without parameters that do not affect the location.
     pub address: String,
-    /// The URI with all its parameters, the values of secret ones redacted.
+    /// The URI with all its parameters, with secret values redacted.
     pub shown: String,
-    /// The URI as it was given, sealed for its name.
+    /// The original URI, sealed for the connection's name.
     pub sealed: SealedBytes,
-    /// When it was made or last altered.
+    /// The time of its creation or last change.
     pub changed_at: Timestamp,
 }
 

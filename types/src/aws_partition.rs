@@ -1,6 +1,6 @@
-//! Under which domain AWS serves a region.
+//! Maps AWS regions to their domains.
 
-/// Partitions of AWS other than the commercial one: how their regions begin, and their domain.
+/// The region prefix and domain of each AWS partition other than the commercial one.
 const PARTITIONS: [(&str, &str); 6] = [
     ("cn-", "amazonaws.com.cn"),
     ("eusc-", "amazonaws.eu"),
@@ -10,7 +10,7 @@ const PARTITIONS: [(&str, &str); 6] = [
     ("eu-isoe-", "cloud.adc-e.uk"),
 ];
 
-/// The domain of AWS's services in a region, such as `amazonaws.com`.
+/// Returns the domain of AWS's services in a region, such as `amazonaws.com`.
 #[must_use]
 pub fn aws_domain(region: &str) -> &'static str {
     let found = PARTITIONS

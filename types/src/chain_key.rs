@@ -1,4 +1,4 @@
-//! What tells the key of an encrypted chain from others, and how a job carries it.
+//! The identifier of an encrypted chain's key, and the form in which a job carries the key.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -7,7 +7,8 @@ use std::str::FromStr;
 use crate::error::{ErrorCode, Fault};
 use crate::seal::SealedBytes;
 
-/// Which data key. It follows from the key, and tells nothing of it; it may be seen by anybody.
+/// The identifier of a data key. It is derived from the key but reveals nothing about it, so it is
+/// not secret.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct KeyId(pub [u8; 16]);
 
@@ -46,11 +47,12 @@ impl FromStr for KeyId {
 /// The key of an encrypted chain, as a job carries it through the ledger and to its workers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChainKey {
-    /// Which key.
+    /// The key's identifier.
     pub id: KeyId,
-    /// The data key, sealed with the cluster key. Empty when the job is over and needs it no more.
+    /// The data key, sealed with the cluster key. It is cleared when the job ends.
     pub sealed: SealedBytes,
-    /// Of a full: the first key info object of its chain, which the collection gets with the claim. It holds no key that is not wrapped.
+    /// For a full, the chain's first key info object, which is written with the claim. It contains
+    /// only wrapped keys.
     pub info: Vec<u8>,
 }
 

@@ -1,7 +1,7 @@
 //! The content digest of objects, manifests and ledger states: BLAKE3-256.
 //!
-//! BLAKE3 rather than SHA-256: full-strength, keyed mode for free, and a few times cheaper per byte, which matters since
-//! every byte is digested on write and on every read.
+//! BLAKE3 is as strong as SHA-256, has a built-in keyed mode, and is a few times cheaper per byte.
+//! The cost matters because every byte is digested on write and on every read.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -55,7 +55,7 @@ impl FromStr for Digest {
 pub struct Hasher(blake3::Hasher);
 
 impl Hasher {
-    /// An empty hasher.
+    /// Creates an empty hasher.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -67,7 +67,7 @@ impl Hasher {
         self
     }
 
-    /// The digest of all pieces so far.
+    /// Returns the digest of all pieces so far.
     #[must_use]
     pub fn finish(&self) -> Digest {
         Digest(*self.0.finalize().as_bytes())

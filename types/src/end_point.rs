@@ -1,9 +1,9 @@
-//! Which digest of a server's certificate binds SCRAM to the channel (RFC 5929, `tls-server-end-point`).
+//! Selects the certificate digest for SCRAM channel binding (RFC 5929, `tls-server-end-point`).
 
-/// The hash that a certificate is digested by for channel binding.
+/// The hash algorithm for a certificate's channel binding digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndPointHash {
-    /// SHA-256, also in the place of MD5 and SHA-1.
+    /// SHA-256, which also replaces MD5 and SHA-1.
     Sha256,
     /// SHA-384.
     Sha384,
@@ -12,20 +12,20 @@ pub enum EndPointHash {
 }
 
 impl EndPointHash {
-    /// The hash of the signature of a certificate, which is DER; `None` for signatures that it is not defined for, such as Ed25519, and for what is no
-    /// certificate.
+    /// Returns the hash of a DER certificate's signature algorithm. Returns `None` for an invalid
+    /// certificate, or an algorithm without a defined hash such as Ed25519.
     #[must_use]
     pub fn of(certificate: &[u8]) -> Option<Self> {
         hash(signature_algorithm(certificate)?)
     }
 }
 
-/// The tag of a DER sequence, and of an object identifier.
+/// The DER tag of a sequence. The next constant is that of an object identifier.
 const SEQUENCE: u8 = 0x30;
 const IDENTIFIER: u8 = 0x06;
 
-/// The object identifier in `Certificate.signatureAlgorithm`: the second element of the outer sequence. Its parameters come with it
-/// for RSASSA-PSS, which names its hash there.
+/// Returns the object identifier in `Certificate.signatureAlgorithm`, the second element of the
+/// outer sequence. Also returns its parameters, where RSASSA-PSS names its hash.
 fn signature_algorithm(certificate: &[u8]) -> Option<(&[u8], &[u8])> {
     let (body, _) = element(certificate, SEQUENCE)?;
     let (_, after_content) = element(body, SEQUENCE)?;
@@ -33,7 +33,7 @@ fn signature_algorithm(certificate: &[u8]) -> Option<(&[u8], &[u8])> {
     element(algorithm, IDENTIFIER)
 }
 
-/// Content of the first element, which must have this tag, and what follows it.
+/// Returns the content of the first element, which must have `tag`, and the remaining input.
 fn element(input: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (first, rest) = input.split_first()?;
     if *first != tag {
@@ -82,7 +82,7 @@ fn hash((identifier, parameters): (&[u8], &[u8])) -> Option<EndPointHash> {
         };
     }
     match identifier.strip_prefix(&ECDSA)? {
-        // sha1; then the SHA-2 family under 3.
+        // SHA-1 is 1, and the SHA-2 family is under 3.
         [1] | [3, 2] => Some(EndPointHash::Sha256),
         [3, 3] => Some(EndPointHash::Sha384),
         [3, 4] => Some(EndPointHash::Sha512),

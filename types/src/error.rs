@@ -1,21 +1,22 @@
-//! The error every front end shows: a stable code, a sentence that names the thing, and a way out.
+//! The error type that every front end shows: a stable code, a message that names the object, and a
+//! hint.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 use crate::party::Party;
 
-/// What went wrong, as a stable code. `docs/ERRORS.md` has a paragraph on each.
+/// A stable error code. `docs/ERRORS.md` describes each one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ErrorCode {
     /// An argument is malformed or out of range.
     InvalidArgument,
-    /// The named thing (job, source, table, collection, layer) does not exist.
+    /// The named job, source, table, collection or layer does not exist.
     NotFound,
     /// The name is taken.
     AlreadyExists,
-    /// The request is legal, but not in the present state.
+    /// The request is valid, but not in the current state.
     FailedPrecondition,
     /// The chain rules forbid this backup.
     ChainRule,
@@ -25,11 +26,11 @@ pub enum ErrorCode {
     HistoryGone,
     /// This node is not the leader, and none is known.
     NoLeader,
-    /// The request was sent but its outcome is not known: ask again with the same idempotency key.
+    /// The request was sent, but its outcome is unknown. Retry with the same idempotency key.
     Unknown,
-    /// The other side cannot be reached at present.
+    /// The peer is currently unreachable.
     Unavailable,
-    /// A bound was hit: too many requests in flight, or a message too large.
+    /// A limit was reached: too many requests in flight, or a message that is too large.
     ResourceExhausted,
     /// A disk or a store is full.
     StorageFull,
@@ -41,11 +42,11 @@ pub enum ErrorCode {
     StaleEpoch,
     /// The operation was cancelled.
     Cancelled,
-    /// The deadline passed.
+    /// The deadline expired.
     DeadlineExceeded,
-    /// The feature is not offered by this source, store or version.
+    /// This source, store or version does not support the feature.
     Unsupported,
-    /// A defect of Holdfast.
+    /// A bug in Holdfast.
     Internal,
     /// The caller has not proved who it is.
     Unauthenticated,
@@ -54,7 +55,7 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    /// Whether the same request may succeed later without anybody changing anything.
+    /// Returns whether the same request may succeed later without intervention.
     #[must_use]
     pub fn is_retryable(self) -> bool {
         match self {
@@ -82,7 +83,7 @@ impl ErrorCode {
         }
     }
 
-    /// The stable spelling, as shown to users and carried over the wire: `chain-rule`.
+    /// Returns the stable name used in output and on the wire, such as `chain-rule`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -110,7 +111,8 @@ impl ErrorCode {
         }
     }
 
-    /// Reads the stable spelling back; anything unknown (a newer peer's code) is [`ErrorCode::Internal`].
+    /// Parses the stable name. An unknown code, such as a newer peer's, becomes
+    /// [`ErrorCode::Internal`].
     #[must_use]
     pub fn from_wire(text: &str) -> Self {
         Self::ALL
@@ -145,24 +147,26 @@ impl ErrorCode {
     ];
 }
 
-/// An error as the operator sees it. It travels unchanged from where it arose, through ledger and wire, to the front end.
+/// An error as the operator sees it. It travels unchanged from its origin through the ledger and
+/// the wire to the front end.
 ///
-/// The message is lower-case, names the thing, and never holds row values or credentials.
+/// The message is in lower case, names the affected object, and never contains row values or
+/// credentials.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     /// The stable code.
     pub code: ErrorCode,
-    /// What happened, to what.
+    /// What happened, and to which object.
     pub message: String,
-    /// What to do about it, when there is something to do.
+    /// The suggested remedy, if there is one.
     pub hint: Option<String>,
-    /// Who is to blame, if that is known. It is not part of the stored error.
+    /// The responsible party, if known. It is not stored with the error.
     #[serde(skip)]
     pub party: Option<Party>,
 }
 
 impl Fault {
-    /// An error without a hint.
+    /// Creates an error without a hint.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -172,28 +176,28 @@ impl Fault {
         }
     }
 
-    /// Adds the way out.
+    /// Adds a hint.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// Says who is to blame, unless that is known.
+    /// Sets the responsible party, unless one is already set.
     #[must_use]
     pub fn blame(mut self, party: Party) -> Self {
         self.party = self.party.or(Some(party));
         self
     }
 
-    /// Puts what was being done before the message: `context: message`.
+    /// Prefixes the message with the failed operation: `context: message`.
     #[must_use]
     pub fn context(mut self, context: impl fmt::Display) -> Self {
         self.message = format!("{context}: {}", self.message);
         self
     }
 
-    /// Whether the same request may succeed later by itself.
+    /// Returns whether the same request may succeed later without intervention.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         self.code.is_retryable()

@@ -1,4 +1,4 @@
-//! What is wrong with stored objects.
+//! Findings about damaged stored objects.
 
 use std::fmt;
 
@@ -6,35 +6,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{ErrorCode, Fault};
 
-/// Damaged or missing objects: how many there are, and what is wrong with the first of them. Whoever has ten needs no eleventh to know that
-/// the backup is damaged, but wants to know how badly.
+/// The number of damaged or missing objects, with descriptions of the first few. Ten examples
+/// suffice to show that a backup is damaged, and the count shows how badly.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Findings {
-    /// How many objects, those that are not named included.
+    /// The total number of objects, including those without a description.
     pub objects: u64,
-    /// What is wrong with the first of them, for people.
+    /// Human-readable descriptions of the first few objects.
     pub named: Vec<String>,
 }
 
 impl Findings {
-    /// How many objects are named.
+    /// The maximum number of objects that are described.
     pub const MOST_NAMED: usize = 10;
-    /// The longest that is said of one, in bytes: what is longer is cut, for jobs keep it.
+    /// The maximum length of a description in bytes. Longer ones are truncated, because jobs store
+    /// them.
     const LONGEST: usize = 600;
 
-    /// Whether nothing is wrong.
+    /// Returns whether there are no findings.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.objects == 0
     }
 
-    /// One more object.
+    /// Records one more object.
     pub fn add(&mut self, what: &str) {
         self.objects += 1;
         self.name(what);
     }
 
-    /// All that somebody else has found.
+    /// Adds all findings from `other`.
     pub fn merge(&mut self, other: &Self) {
         self.objects = self.objects.saturating_add(other.objects);
         other.named.iter().for_each(|what| self.name(what));
@@ -47,7 +48,7 @@ impl Findings {
         }
     }
 
-    /// The error that they amount to, if there are any.
+    /// Converts the findings into an error, if there are any.
     #[must_use]
     pub fn fault(&self) -> Option<Fault> {
         (!self.is_empty()).then(|| {

@@ -1,4 +1,5 @@
-//! Identifiers. Numeric ids are opaque to users and print in decimal; names are chosen by users and validated once.
+//! Identifiers. Numeric ids are opaque to users and print in decimal. Names are chosen by users and
+//! validated once.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -33,32 +34,35 @@ macro_rules! numeric_id {
 }
 
 numeric_id! {
-    /// A job. Chosen by the proposer from its clock and its node id, so ids grow with time and never repeat.
+    /// A job's id. The proposer derives it from its clock and node id, so ids grow with time and
+    /// never repeat.
     JobId(u64)
 }
 numeric_id! {
-    /// A fencing token: the number of times a task has been leased. It only grows; work under an older one is refused.
+    /// A fencing token: the number of times a task has been leased. It only increases, and work
+    /// under an older one is refused.
     Epoch(u64)
 }
 numeric_id! {
-    /// A coordinator. Never reused: a replacement gets a new one.
+    /// A coordinator's id. It is never reused, so a replacement gets a new one.
     NodeId(u64)
 }
 numeric_id! {
-    /// One life of a worker process: drawn at random at its start, so that two processes with one id are told apart.
+    /// Identifies one run of a worker process. It is drawn at random at startup, to distinguish two
+    /// processes with the same id.
     Incarnation(u64)
 }
 numeric_id! {
-    /// A hold on a source's history.
+    /// The id of a hold on a source's history.
     HoldId(u64)
 }
 numeric_id! {
-    /// A relation on one member, as that member numbers it.
+    /// The id that a member assigns to one of its relations.
     RelationId(u64)
 }
 
 impl Incarnation {
-    /// No process: a worker that is registered with it is missing.
+    /// No process. A worker registered with this value is missing.
     pub const NONE: Self = Self(0);
 }
 
@@ -66,14 +70,14 @@ impl Epoch {
     /// The epoch of a task that has never been leased.
     pub const ZERO: Self = Self(0);
 
-    /// The epoch of the next lease.
+    /// Returns the epoch of the next lease.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 }
 
-/// A task: its job and its place in the job's task list.
+/// A task's id: its job and its index in the job's task list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TaskId {
     /// The job that the task belongs to.
@@ -125,7 +129,7 @@ impl FromStr for ClusterId {
     }
 }
 
-/// The longest name a user may choose, in bytes. It keeps object keys and log lines bounded.
+/// The maximum length of a user-chosen name, in bytes. It bounds object keys and log lines.
 const MAX_NAME_LENGTH: usize = 128;
 
 macro_rules! name_id {
@@ -136,8 +140,8 @@ macro_rules! name_id {
         pub struct $name(String);
 
         impl $name {
-            /// Checks and takes a name: 1 to 128 bytes of letters, digits, `-`, `_` and `.`, the first a letter or
-            /// digit. The characters are those that are safe in an object key on every store.
+            /// Validates a name: 1 to 128 bytes of letters, digits, `-`, `_` and `.`, starting with
+            /// a letter or digit. These characters are safe in an object key on every store.
             ///
             /// # Errors
             /// [`ErrorCode::InvalidArgument`], naming the offending text.
@@ -200,17 +204,18 @@ name_id! {
     TokenName, "token"
 }
 name_id! {
-    /// A client's idempotency key: the same key never makes two jobs.
+    /// A client's idempotency key. The same key never creates two jobs.
     RequestKey, "request key"
 }
 
-/// What names of servers begin with that were backed up without a cluster.
+/// The name prefix of servers that are backed up without a cluster.
 const SERVER: &str = "server-";
-/// Digits that follow.
+/// The number of digits after that prefix.
 const SERVER_DIGITS: usize = 24;
 
 impl SourceName {
-    /// The name of a server that is backed up without a cluster, made of what tells it from all others.
+    /// Returns the name of a server that is backed up without a cluster, derived from its unique
+    /// identity.
     #[must_use]
     pub fn of_server(identity: &Digest) -> Self {
         let mut digits = identity.to_string();
@@ -218,7 +223,8 @@ impl SourceName {
         Self(format!("{SERVER}{digits}"))
     }
 
-    /// Whether it is such a name: it means the same server in every cluster.
+    /// Returns whether this is a derived server name. Such a name means the same server in every
+    /// cluster.
     #[must_use]
     pub fn is_of_server(&self) -> bool {
         self.0.strip_prefix(SERVER).is_some_and(|digits| {
@@ -227,27 +233,29 @@ impl SourceName {
     }
 }
 
-/// What the keys of schedules' runs begin with.
+/// The key prefix of scheduled runs.
 const RUN: &str = "schedule-";
-/// What tells those of their expiries.
+/// The marker in the keys of scheduled expiries.
 const EXPIRY: &str = "-expiry-";
-/// What tells those of the last incrementals of chains.
+/// The suffix in the key of a chain's last incremental.
 const LAST: &str = "-last";
 
 impl RequestKey {
-    /// The key of a schedule's run that was due then, in microseconds: whoever submits the run again gets the job that there is.
+    /// Returns the key of the schedule's run that was due at `due`, in microseconds. Resubmitting
+    /// the run returns the existing job.
     #[must_use]
     pub fn of_run(schedule: ScheduleId, due: Timestamp) -> Self {
         Self(format!("{RUN}{schedule}-{}", due.as_micros()))
     }
 
-    /// The key of the expiry that a schedule of fulls brought about then.
+    /// Returns the key of the expiry that a full schedule triggered at `due`.
     #[must_use]
     pub fn of_expiry(schedule: ScheduleId, due: Timestamp) -> Self {
         Self(format!("{RUN}{schedule}{EXPIRY}{}", due.as_micros()))
     }
 
-    /// The key of the last incremental of a chain, which a schedule takes because this full follows.
+    /// Returns the key of a chain's last incremental, which a schedule takes because `full`
+    /// follows.
     #[must_use]
     pub fn of_last_incremental(schedule: ScheduleId, full: JobId) -> Self {
         Self(format!("{RUN}{schedule}-{full}{LAST}"))
@@ -260,20 +268,21 @@ impl RequestKey {
         id.parse().ok().map(ScheduleId)
     }
 
-    /// Whether it is the key of an expiry that a schedule brought about.
+    /// Returns whether this is the key of a scheduled expiry.
     #[must_use]
     pub fn is_of_an_expiry(&self) -> bool {
         self.is_of_a_run() && self.0.contains(EXPIRY)
     }
 
-    /// Whether it is of the form that belongs to runs of schedules. No client may choose such a key: it would stand in the way of a run.
+    /// Returns whether the key has the form reserved for scheduled runs. Clients may not use such a
+    /// key, because it could block a run.
     #[must_use]
     pub fn is_of_a_run(&self) -> bool {
         self.0.starts_with(RUN)
     }
 }
 
-/// A schedule. Chosen like a [`JobId`].
+/// A schedule's id, generated like a [`JobId`].
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -281,7 +290,8 @@ impl RequestKey {
 pub struct ScheduleId(pub u64);
 
 impl From<JobId> for ScheduleId {
-    /// A schedule's id is drawn as one of a job: the two never meet, for each is drawn once.
+    /// Schedule ids come from the job id generator. They never collide with job ids, because each
+    /// id is issued once.
     fn from(id: JobId) -> Self {
         Self(id.0)
     }

@@ -1,16 +1,17 @@
-//! Time spans as people write them.
+//! Parses human-readable time spans.
 
 use jiff::{Span, SpanRelativeTo};
 
-/// Reads a time span, in microseconds: `-10s`, `1h30m`, `2 days 3 hours`, `10 minutes ago`, `-00:00:10`, `PT10S`. A day has 24 hours; months and years
-/// have no length.
+/// Parses a time span into microseconds: `-10s`, `1h30m`, `2 days 3 hours`, `10 minutes ago`,
+/// `-00:00:10`, `PT10S`. A day has 24 hours. Months and years are rejected, because they have no
+/// fixed length.
 #[must_use]
 pub fn parse_interval(text: &str) -> Option<i64> {
     let text = text.trim();
     if let Some(micros) = parse_clock(text) {
         return Some(micros);
     }
-    // `12m` is 12 minutes, and nobody knows what `12M` is.
+    // `12m` is 12 minutes, but `12M` is ambiguous.
     let mut words = text.split(|letter: char| !letter.is_alphabetic());
     let span = match text.parse::<Span>() {
         Err(_) if !words.any(|word| word == "M") => text.to_ascii_lowercase().parse(),
@@ -20,7 +21,7 @@ pub fn parse_interval(text: &str) -> Option<i64> {
     i64::try_from(duration.ok()?.as_micros()).ok()
 }
 
-/// `-01:30:00.5`
+/// Parses the clock form, such as `-01:30:00.5`.
 fn parse_clock(text: &str) -> Option<i64> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => (-1, digits),

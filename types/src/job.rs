@@ -1,4 +1,4 @@
-//! Job states, and the one function that moves between them.
+//! Job states and their single transition function.
 //!
 //! The names and the PAUSE / RESUME / CANCEL matrix are those of CockroachDB's jobs.
 
@@ -14,7 +14,7 @@ pub enum JobKind {
     Restore,
     /// Reads every object of a layer or chain and compares digests.
     Verify,
-    /// Removes chains that are no longer to be kept.
+    /// Removes chains that are past their retention.
     Expire,
 }
 
@@ -34,57 +34,57 @@ impl fmt::Display for JobKind {
     }
 }
 
-/// Where a job stands. All states are durable: each is set by a replicated command and by nothing else.
+/// The state of a job. All states are durable, and only replicated commands set them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum JobState {
-    /// Set at submission: no worker has been asked for anything yet.
+    /// Set at submission. No worker has been given a task yet.
     Pending,
-    /// Set by the leader when it takes the job up.
+    /// Set when the leader starts the job.
     Running,
-    /// Set by an operator: workers still hold leases and are being told to stop.
+    /// Set by an operator. Workers still hold leases and are being stopped.
     PauseRequested,
-    /// Set when the last lease is gone: no worker reads or writes for this job. It keeps its holds.
+    /// Set when the last lease is gone. No worker reads or writes for the job. It keeps its holds.
     Paused,
-    /// Set by an operator: workers still hold leases and are being told to stop.
+    /// Set by an operator. Workers still hold leases and are being stopped.
     CancelRequested,
-    /// Set when a failed or cancelled job's last lease is gone: what it made is being undone.
+    /// Set when a failed or cancelled job's last lease is gone. Its effects are being undone.
     Reverting,
     /// Terminal: the work is done and durable.
     Succeeded,
-    /// Terminal: a permanent error, and what it made is undone.
+    /// Terminal: the job hit a permanent error, and its effects are undone.
     Failed,
-    /// Terminal: an operator's request, and what it made is undone.
+    /// Terminal: an operator cancelled the job, and its effects are undone.
     Canceled,
-    /// Terminal: undoing met a permanent error; needs manual care.
+    /// Terminal: undoing hit a permanent error. The job needs manual attention.
     RevertFailed,
 }
 
-/// What a running job is busy with. Shown as its running status.
+/// The phase of a running job, shown as its running status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Phase {
-    /// Members place holds, describe what is there, and cut it into spans.
+    /// Members place holds, describe their contents, and split them into spans.
     Planning,
     /// Spans are read and written.
     Transferring,
-    /// A backup's manifest is written; a restore's tables are checked and published.
+    /// A backup writes its manifest. A restore checks and publishes its tables.
     Finishing,
 }
 
-/// What an operator may ask of a job.
+/// An operator's command for a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ControlVerb {
-    /// Stop, and keep what is done.
+    /// Stop and keep the progress.
     Pause,
-    /// Go on where it stopped.
+    /// Continue from where the job stopped.
     Resume,
     /// Stop, and undo.
     Cancel,
 }
 
-/// What can happen to a job.
+/// An event that can change a job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum JobEvent {
-    /// The leader takes the job up.
+    /// The leader starts the job.
     Start,
     /// An operator's request.
     Control(ControlVerb),
@@ -94,12 +94,12 @@ pub enum JobEvent {
     Complete,
     /// A permanent error.
     Fail,
-    /// Everything is undone, after a failure or (`canceled`) after an operator's request.
+    /// Everything is undone, after a failure or a cancellation (`canceled`).
     Reverted {
         /// Whether an operator had cancelled the job.
         canceled: bool,
     },
-    /// Undoing met a permanent error.
+    /// Undoing hit a permanent error.
     RevertFail,
 }
 
@@ -108,7 +108,7 @@ pub enum JobEvent {
 pub enum EventOutcome {
     /// The job moves to this state.
     Move(JobState),
-    /// The event asks for what already is: success without change.
+    /// The job is already in the requested state. The event succeeds without a change.
     NoOp,
 }
 
@@ -155,7 +155,7 @@ impl JobState {
         Self::RevertFailed,
     ];
 
-    /// Whether nothing can happen to the job any more.
+    /// Returns whether the state is final.
     #[must_use]
     pub fn is_terminal(self) -> bool {
         matches!(
@@ -164,16 +164,16 @@ impl JobState {
         )
     }
 
-    /// Whether workers may hold or be given leases for the job's forward work.
+    /// Returns whether workers may hold or be given leases for the job's forward work.
     #[must_use]
     pub fn may_dispatch(self) -> bool {
         matches!(self, Self::Running | Self::Reverting)
     }
 
-    /// The one transition function. `cannot_succeed` says that the job already has a final error or was cancelled, so that
-    /// what follows a pause is undoing and not going on.
+    /// Applies an event. This is the only transition function.
     ///
-    /// A pause of a reverting job suspends the undoing; its resume goes on with it.
+    /// `cannot_succeed` means that the job already has a final error or was cancelled. Pausing such
+    /// a job suspends its revert, and resuming it continues the revert.
     ///
     /// # Errors
     /// [`IllegalTransition`] if the state does not allow the event.
@@ -210,11 +210,11 @@ impl JobState {
             (Self::CancelRequested, Quiesced) => EventOutcome::Move(Self::Reverting),
 
             (Self::Running, Complete) => EventOutcome::Move(Self::Succeeded),
-            // The manifest was on its way when the pause was asked for.
+            // The manifest write was in flight when the pause was requested.
             (Self::PauseRequested | Self::Paused, Complete) if !cannot_succeed => {
                 EventOutcome::Move(Self::Succeeded)
             }
-            // The leases of a failing job are revoked by the same command, so it reverts at once.
+            // The same command revokes a failing job's leases, so it reverts immediately.
             (Self::Pending | Self::Running | Self::PauseRequested, Fail) if !cannot_succeed => {
                 EventOutcome::Move(Self::Reverting)
             }
@@ -226,7 +226,7 @@ impl JobState {
         Ok(event_outcome)
     }
 
-    /// CockroachDB's spelling: `pause-requested`.
+    /// Returns the name in CockroachDB's spelling, such as `pause-requested`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! Options of backups and restores that are stored as a list, so that there can be more of them.
+//! Backup and restore options. They are stored as a list, so that more can be added.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -9,28 +9,30 @@ use crate::source::TableName;
 use crate::spec::JobSpec;
 use crate::units::Millis;
 
-/// Options of a backup, a restore or a schedule, beside those that their specifications have fields for.
+/// Options of a backup, a restore or a schedule, beside those that their specifications have fields
+/// for.
 ///
 /// To add one, add a field here, a variant at the end of `StoredOption`, a line in each of the two
 /// conversions, and a row to [`JobOption::ALL`](crate::JobOption::ALL).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<StoredOption>", into = "Vec<StoredOption>")]
 pub struct JobOptions {
-    /// Whether the first problem fails the job. Otherwise it goes on without what has the problem.
+    /// Whether the first problem fails the job. Otherwise the job skips the affected object.
     pub strict: bool,
-    /// What is left out.
+    /// The objects to exclude.
     pub exclude: Exclusions,
     /// Whether roles, memberships and tablespaces are covered.
     pub globals: Globals,
-    /// For how long the job waits for somebody who is away before it fails; `None`: as the cluster's setting says.
+    /// How long the job waits out an outage before it fails. `None` uses the cluster's setting.
     pub give_up_after: Option<Millis>,
-    /// Of a restore of tables: what their new names end with, because one of the names that they had is taken.
+    /// For a restore of tables, the suffix added to their names because one of the original names
+    /// is taken.
     pub name_ending: Option<String>,
     /// Free text that describes a backup. Empty if there is none.
     pub description: String,
 }
 
-/// Patterns of what is left out, as [`NamePattern`] reads them.
+/// Exclusion patterns, in the syntax of [`NamePattern`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Exclusions {
@@ -42,19 +44,20 @@ pub struct Exclusions {
     pub tables: Vec<String>,
 }
 
-/// Whether the objects of a server that are in none of its databases are covered.
+/// Whether a job covers the server's global objects, which belong to no database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Globals {
-    /// As far as the target covers them.
+    /// Include them if the target covers them.
     #[default]
     AsTarget,
-    /// They alone.
+    /// Include only them.
     Only,
-    /// They are not.
+    /// Exclude them.
     Without,
 }
 
-/// One option, as it is stored. Variants are added at the end only: their order is part of the encoding.
+/// The stored form of one option. Add variants only at the end, because their order is part of the
+/// encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StoredOption {
     Strict,
@@ -115,7 +118,7 @@ impl From<Vec<StoredOption>> for JobOptions {
 }
 
 impl JobOptions {
-    /// Whether nothing is asked for.
+    /// Returns whether all options have their default values.
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
@@ -123,7 +126,8 @@ impl JobOptions {
 }
 
 impl JobSpec {
-    /// The options that its fields do not have; jobs of some kinds take none.
+    /// Returns the options that have no field in the specification, or `None` for job kinds that
+    /// take none.
     #[must_use]
     pub fn job_options(&self) -> Option<&JobOptions> {
         match self {
@@ -135,19 +139,20 @@ impl JobSpec {
 }
 
 impl Exclusions {
-    /// Patterns of one kind at most.
+    /// The maximum number of patterns of each kind.
     const MOST: usize = 1000;
 
-    /// Whether nothing is left out.
+    /// Returns whether nothing is excluded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.databases.is_empty() && self.schemas.is_empty() && self.tables.is_empty()
     }
 
-    /// Reads the patterns.
+    /// Parses the patterns.
     ///
     /// # Errors
-    /// `InvalidArgument` for what is no pattern, has too many parts for its kind, or is one of too many.
+    /// `InvalidArgument` if a pattern is invalid or has too many parts for its kind, or if there
+    /// are too many patterns.
     pub fn read(&self) -> Result<ExclusionPatterns, Fault> {
         let read = |list: &[String], parts: usize, what: &str| {
             if list.len() > Self::MOST {
@@ -194,19 +199,19 @@ impl fmt::Display for Exclusions {
     }
 }
 
-/// [`Exclusions`], read.
+/// The parsed form of [`Exclusions`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ExclusionPatterns {
-    /// Of databases.
+    /// The database patterns.
     pub databases: Vec<NamePattern>,
-    /// Of schemas.
+    /// The schema patterns.
     pub schemas: Vec<NamePattern>,
-    /// Of tables.
+    /// The table patterns.
     pub tables: Vec<NamePattern>,
 }
 
 impl ExclusionPatterns {
-    /// Whether a table is left out, with its database, its schema or by itself.
+    /// Returns whether a table is excluded, directly or through its schema or database.
     #[must_use]
     pub fn covers(&self, name: &TableName) -> bool {
         let table = name.table.split_once('.');
@@ -214,20 +219,21 @@ impl ExclusionPatterns {
             || table.is_some_and(|(schema, table)| self.has_table(&name.database, schema, table))
     }
 
-    /// Whether a database is left out.
+    /// Returns whether a database is excluded.
     #[must_use]
     pub fn has_database(&self, database: &str) -> bool {
         self.databases.iter().any(|it| it.matches(&[database]))
     }
 
-    /// Whether a schema is left out, though its database is not.
+    /// Returns whether a schema is excluded, ignoring database patterns.
     #[must_use]
     pub fn has_schema(&self, database: &str, schema: &str) -> bool {
         let name = [database, schema];
         self.schemas.iter().any(|it| it.matches(&name))
     }
 
-    /// Whether a table is left out, by itself or with its schema, though its database is not.
+    /// Returns whether a table is excluded directly or through its schema, ignoring database
+    /// patterns.
     #[must_use]
     pub fn has_table(&self, database: &str, schema: &str, table: &str) -> bool {
         let name = [database, schema, table];

@@ -1,4 +1,4 @@
-//! How long backups are kept.
+//! Backup retention.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -9,35 +9,36 @@ use crate::units::Millis;
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
-/// The longest age: about a century. What is older than nothing can be is a mistake.
+/// The maximum age, about a century. Anything longer is a mistake.
 const LONGEST: Millis = Millis(36_500 * DAY);
 
-/// How long the chains of a schedule are kept. A chain goes if everything that is said allows it.
+/// The retention of a schedule's chains. A chain is removed only if every configured rule allows
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Keep {
-    /// For so long everything that could be restored stays restorable.
+    /// How long every restorable point stays restorable.
     pub age: Option<Millis>,
-    /// So many fulls stay, with their incrementals.
+    /// The number of fulls to keep, with their incrementals.
     pub fulls: Option<u32>,
 }
 
-/// A change of [`Keep`]; what is `None` stays, and 0 takes back what was said.
+/// A change to a [`Keep`]. `None` leaves a rule unchanged, and 0 removes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KeepChange {
-    /// See [`Keep::age`].
+    /// The new value of [`Keep::age`].
     pub age: Option<Millis>,
-    /// See [`Keep::fulls`].
+    /// The new value of [`Keep::fulls`].
     pub fulls: Option<u32>,
 }
 
 impl Keep {
-    /// Whether nothing is said: chains are kept until somebody removes them.
+    /// Returns whether no rule is set, so that chains are kept until they are removed manually.
     #[must_use]
     pub fn is_forever(self) -> bool {
         self == Self::default()
     }
 
-    /// As it is after a change.
+    /// Returns the retention after applying `change`.
     #[must_use]
     pub fn changed(self, change: KeepChange) -> Self {
         let age = change.age.map(|age| (age.0 > 0).then_some(age));
@@ -48,7 +49,7 @@ impl Keep {
         }
     }
 
-    /// What is kept if both are to be had: the longer age, and the greater number.
+    /// Combines two retentions, taking the longer age and the greater number.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -58,15 +59,16 @@ impl Keep {
     }
 }
 
-/// An age in words that [`Age::read`] reads.
+/// An age that prints in the format that [`Age::read`] parses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Age(pub Millis);
 
 impl Age {
-    /// Reads an age of weeks, days, hours or minutes: `30d`, `30 days`. More than nothing, and less than a century; otherwise `None`.
+    /// Parses an age in weeks, days, hours or minutes, such as `30d` or `30 days`. Returns `None`
+    /// unless it is positive and at most a century.
     ///
     /// # Errors
-    /// `InvalidArgument` for the unit `m`, which may stand for minutes or months.
+    /// `InvalidArgument` for the unit `m`, which could mean minutes or months.
     pub fn read(text: &str) -> Result<Option<Self>, Fault> {
         let digits = text.bytes().take_while(u8::is_ascii_digit).count();
         let (number, unit) = text.split_at(digits);

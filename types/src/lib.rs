@@ -1,7 +1,9 @@
-//! The words of Holdfast as types: ids, localities, times and positions, spans, job specifications and states.
+//! Holdfast's core types: ids, localities, times and positions, spans, job specifications and
+//! states.
 //!
-//! Everything here is plain data with `std` and `serde` only: no clock, no I/O, no randomness. A number that crosses a
-//! crate boundary is a newtype, so that a job id cannot be passed for an epoch, nor bytes for rows.
+//! Everything here is plain data using only `std` and `serde`, with no clock, I/O or randomness.
+//! Every number that crosses a crate boundary is a newtype, so that a job id cannot be passed as an
+//! epoch, or bytes as rows.
 
 #![warn(missing_debug_implementations)]
 

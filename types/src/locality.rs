@@ -7,9 +7,9 @@ use std::str::FromStr;
 /// One `key=value` pair of a locality.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Tier {
-    /// What kind of place: `region`, `zone`.
+    /// The kind of tier, such as `region` or `zone`.
     pub key: String,
-    /// Which one.
+    /// The name of the region, zone or other location.
     pub value: String,
 }
 
@@ -34,12 +34,13 @@ impl FromStr for Tier {
     }
 }
 
-/// Where a process, a member or a store is. The empty locality says nothing and is contained in every other.
+/// The location of a process, member or store. The empty locality has no tiers, and every other
+/// locality contains it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Locality(Vec<Tier>);
 
-/// Why a text is not a locality.
+/// The error for an invalid locality.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot read locality tier \"{tier}\": write key=value, with every key once")]
 pub struct LocalityError {
@@ -47,19 +48,20 @@ pub struct LocalityError {
 }
 
 impl Locality {
-    /// Whether no tier is given.
+    /// Returns whether the locality has no tiers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether every tier of `filter` is among the tiers of this locality.
+    /// Returns whether this locality includes every tier of `filter`.
     #[must_use]
     pub fn contains(&self, filter: &Self) -> bool {
         filter.0.iter().all(|tier| self.0.contains(tier))
     }
 
-    /// Which of some tiers says most of this place: that of its own most specific tier which is among them. `None` if none is.
+    /// Returns the index in `tiers` of this locality's most specific tier among them, or `None` if
+    /// there is none.
     #[must_use]
     pub fn most_specific<'a>(
         &self,
@@ -70,8 +72,9 @@ impl Locality {
             .next()
     }
 
-    /// How many leading tiers the two share: the nearness of two places. Tiers below a differing one do not count, for
-    /// zone `b` of one region is not zone `b` of another.
+    /// Returns the number of leading tiers that both localities share, as a measure of proximity.
+    /// Tiers after the first difference do not count, because zone `b` of one region is not zone
+    /// `b` of another.
     #[must_use]
     pub fn shared_prefix(&self, other: &Self) -> usize {
         self.0

@@ -1,4 +1,4 @@
-//! Places in the write-ahead log of a PostgreSQL server.
+//! Positions in the write-ahead log of a PostgreSQL server.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -6,28 +6,29 @@ use std::str::FromStr;
 
 use crate::error::{ErrorCode, Fault};
 
-/// A place in the history of a PostgreSQL server: the log sequence number of a transaction's commit record, and the order of a
-/// change inside that transaction.
+/// A position in a PostgreSQL server's history: the LSN of a transaction's commit record, and the
+/// ordinal of a change within that transaction.
 ///
-/// Commit records are ordered, so this is the order in which other sessions could first see each change. It holds no wall time:
-/// what a clock said at a commit is known from the change stream only.
+/// Commit records are ordered, so this is the order in which changes became visible to other
+/// sessions. It contains no wall time. Commit times are known only from the change stream.
 ///
-/// Prints as PostgreSQL does, `16/B374D848`, with `+<ordinal>` after it unless the ordinal is 0.
+/// Prints as PostgreSQL does, `16/B374D848`, followed by `+<ordinal>` unless the ordinal is 0.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct Lsn {
     /// Log sequence number of the commit record: a byte offset in the log.
     pub lsn: u64,
-    /// Order in the transaction, from 0.
+    /// The ordinal within the transaction, starting at 0.
     pub ordinal: u32,
 }
 
 impl Lsn {
-    /// Before everything.
+    /// The position before all others.
     pub const ZERO: Self = Self { lsn: 0, ordinal: 0 };
 
-    /// The first change of the transaction whose commit record is here; as a bound, before all of them.
+    /// Returns the position of the first change of the transaction that committed at `lsn`. As a
+    /// bound, it precedes all of that transaction's changes.
     #[must_use]
     pub const fn at(lsn: u64) -> Self {
         Self { lsn, ordinal: 0 }
@@ -44,13 +45,13 @@ impl fmt::Display for Lsn {
     }
 }
 
-/// One half of a number as PostgreSQL reads it: one to eight hexadecimal digits, in either case.
+/// Parses one half of an LSN as PostgreSQL does: one to eight hexadecimal digits, in either case.
 fn half(digits: &str) -> Option<u64> {
     let fits = (1..=8).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_hexdigit());
     fits.then(|| u64::from_str_radix(digits, 16).ok())?
 }
 
-/// The number after the plus sign: decimal digits and nothing else.
+/// Parses the ordinal after the plus sign, which must consist of decimal digits.
 fn ordinal(digits: &str) -> Option<u32> {
     let is_plain = digits.bytes().all(|b| b.is_ascii_digit());
     is_plain.then(|| digits.parse().ok())?
@@ -59,7 +60,7 @@ fn ordinal(digits: &str) -> Option<u32> {
 impl FromStr for Lsn {
     type Err = Fault;
 
-    /// Reads what PostgreSQL writes, leading zeros included, and our ordinal after it.
+    /// Parses PostgreSQL's format, including leading zeros, followed by our optional ordinal.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let parse = || {
             let (place, suffix) = match text.split_once('+') {

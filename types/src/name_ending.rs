@@ -1,12 +1,12 @@
-//! Endings of names: a restored table gets one where its own name is taken.
+//! Name suffixes. A restored table gets one if its own name is taken.
 
 use crate::source::TableName;
 use crate::spec::RestoreSpec;
 
-/// The longest name that PostgreSQL keeps whole, in bytes.
+/// The maximum length of a PostgreSQL name, in bytes.
 const LONGEST: usize = 63;
 
-/// A name with an ending. Where both together are too long for PostgreSQL, the name is cut.
+/// Appends a suffix to a name, truncating the name if the result would be too long for PostgreSQL.
 #[must_use]
 pub fn with_ending(name: &str, ending: &str) -> String {
     let room = LONGEST.saturating_sub(ending.len());
@@ -14,7 +14,7 @@ pub fn with_ending(name: &str, ending: &str) -> String {
 }
 
 impl TableName {
-    /// The table with an ending at its own name; the schema before it stays.
+    /// Appends a suffix to the table's name, leaving its schema unchanged.
     #[must_use]
     pub fn with_ending(self, ending: &str) -> Self {
         if ending.is_empty() {
@@ -29,7 +29,7 @@ impl TableName {
 }
 
 impl RestoreSpec {
-    /// The name that a restored table gets.
+    /// Returns the name that a restored table gets.
     #[must_use]
     pub fn new_name(&self, table: &TableName) -> TableName {
         let new = self.tables.get(table).cloned();

@@ -1,45 +1,45 @@
-//! Patterns of names, as `pg_dump` and `psql` read them.
+//! Name patterns in the syntax of `pg_dump` and `psql`.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::error::{ErrorCode, Fault};
 
-/// A pattern of a name of up to three parts: `table`, `schema.table` or `database.schema.table`.
+/// A pattern for a name of up to three parts: `table`, `schema.table` or `database.schema.table`.
 ///
-/// `*` stands for any characters and `?` for one. Letters are read as lower case, unless they are in double quotes, where every character
-/// stands for itself, and `""` for a quote.
+/// `*` matches any characters and `?` matches one. Unquoted letters are folded to lower case.
+/// Inside double quotes every character is literal, and `""` means a quote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamePattern {
-    /// From the most general part to the name itself.
+    /// The parts, from the outermost qualifier to the name itself.
     parts: Vec<Vec<Symbol>>,
 }
 
-/// A part of a pattern.
+/// One element of a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Symbol {
-    /// This character.
+    /// Matches this character.
     Just(char),
-    /// One character.
+    /// Matches any one character.
     One,
-    /// Any characters, or none.
+    /// Matches zero or more characters.
     Many,
 }
 
 impl NamePattern {
-    /// Parts that a pattern has at most.
+    /// The maximum number of parts in a pattern.
     const MOST_PARTS: usize = 3;
-    /// The longest pattern, in bytes.
+    /// The maximum length of a pattern, in bytes.
     const LONGEST: usize = 1024;
 
-    /// How many parts it has.
+    /// Returns the number of parts.
     #[must_use]
     pub fn parts(&self) -> usize {
         self.parts.len()
     }
 
-    /// Whether it stands for a name, whose parts are given from the most general to the name itself. Parts that the pattern does not have
-    /// may be anything.
+    /// Returns whether the pattern matches `name`, whose parts run from the outermost qualifier to
+    /// the name itself. Parts that the pattern omits match anything.
     #[must_use]
     pub fn matches(&self, name: &[&str]) -> bool {
         let mut parts = self.parts.iter().rev();
@@ -51,7 +51,7 @@ impl NamePattern {
 fn matches_part(pattern: &[Symbol], text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();
     let (mut at, mut place) = (0, 0);
-    // Where to go on if what follows the last `*` does not fit: that takes one character more.
+    // The backtracking point. On a mismatch, the last `*` consumes one more character.
     let mut retry: Option<(usize, usize)> = None;
     while let Some(character) = text.get(at) {
         match pattern.get(place) {
@@ -146,7 +146,8 @@ impl fmt::Display for NamePattern {
             if number > 0 {
                 f.write_str(".")?;
             }
-            // Neighbours share their quotes: two quotes in a row would be read as one that is meant.
+            // Adjacent characters share their quotes, because two quotes in a row would parse as a
+            // literal quote.
             let mut is_quoted = false;
             for symbol in part {
                 let (character, needs_quotes) = match symbol {

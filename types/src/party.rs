@@ -1,14 +1,16 @@
-//! Who keeps something from being done.
+//! The party responsible for an outage.
 
 use serde::{Deserialize, Serialize};
 
-/// Who is away, slow or full. Variants are added at the end only: their order is part of the ledger's encoding.
+/// A party that is unavailable, slow or full. Add variants only at the end, because their order is
+/// part of the ledger's encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Party {
-    /// The member that a task is about.
+    /// The member that the task works on.
     Member,
-    /// A store of the collection, by its number: 0 is the default one, those of localities follow.
+    /// A store of the collection, by number. 0 is the default store, and locality stores follow.
     Store(u16),
-    /// The worker that does a task: its disk, its memory. Also that there is no worker for it.
+    /// The worker that runs the task, including its disk and memory. Also used when no worker is
+    /// available.
     Worker,
 }

@@ -11,8 +11,8 @@ use crate::units::Millis;
 
 /// A hybrid logical timestamp: wall time, and a counter that orders events within one microsecond.
 ///
-/// After Kulkarni et al., "Logical Physical Clocks" (OPODIS 2014). Prints as CockroachDB's decimal form,
-/// `<microseconds>.<counter, ten digits>`.
+/// After Kulkarni et al., "Logical Physical Clocks" (OPODIS 2014). Prints as CockroachDB's decimal
+/// form, `<microseconds>.<counter, ten digits>`.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -24,19 +24,19 @@ pub struct Hlc {
 }
 
 impl Hlc {
-    /// Before everything.
+    /// The position before all others.
     pub const ZERO: Self = Self {
         wall: Timestamp::from_micros(0),
         logical: 0,
     };
 
-    /// The position at the very start of a wall time.
+    /// Returns the first position of a wall time.
     #[must_use]
     pub const fn at(wall: Timestamp) -> Self {
         Self { wall, logical: 0 }
     }
 
-    /// The next position after this one.
+    /// Returns the next position after this one.
     #[must_use]
     pub const fn next(self) -> Self {
         match self.logical.checked_add(1) {
@@ -57,9 +57,9 @@ impl fmt::Display for Hlc {
 
 /// A point in the history of one member.
 ///
-/// Positions of one member are of one kind, and ordered. Those of different kinds never meet in a file, a window or a merge: the
-/// format refuses them. The order between kinds (every [`Hlc`] before every [`Lsn`]) says nothing about time; it is there so that
-/// positions can stand in sorted collections.
+/// A member's positions are ordered and all of one kind. The format refuses to mix kinds in a file,
+/// window or merge. The order between kinds (every [`Hlc`] before every [`Lsn`]) says nothing about
+/// time. It exists only so that positions can be kept in sorted collections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Position {
@@ -69,7 +69,7 @@ pub enum Position {
     Lsn(Lsn),
 }
 
-/// What positions of a member are.
+/// The kind of position that a member uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum PositionKind {
@@ -80,7 +80,7 @@ pub enum PositionKind {
 }
 
 impl Position {
-    /// What it is.
+    /// Returns the kind of this position.
     #[must_use]
     pub const fn kind(self) -> PositionKind {
         match self {
@@ -89,7 +89,7 @@ impl Position {
         }
     }
 
-    /// The wall time that the position itself holds: `None` for a log sequence number, which has none.
+    /// Returns the position's wall time, or `None` for an LSN, which has none.
     #[must_use]
     pub const fn time(self) -> Option<Timestamp> {
         match self {
@@ -129,10 +129,11 @@ impl fmt::Display for Position {
     }
 }
 
-/// The part of history that a layer holds: everything in `(after, upto]`. Both positions are of one kind.
+/// The part of history that a layer contains: everything in `(after, upto]`. Both positions are of
+/// the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
-    /// Exclusive start; `None` for a full layer, which holds what is visible at `upto`.
+    /// The exclusive start. `None` for a full layer, which contains everything visible at `upto`.
     pub after: Option<Position>,
     /// Inclusive end.
     pub upto: Position,
@@ -140,7 +141,7 @@ pub struct Window {
     pub history: bool,
 }
 
-/// A user's AS OF: an instant, an exact position, a time ago, or a place in a server's log.
+/// A user's AS OF: an instant, an exact position, a relative time, or a position in a server's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AsOf {
     /// An instant.
@@ -149,13 +150,13 @@ pub enum AsOf {
     Exact(Hlc),
     /// This long before now: `-10s`.
     Ago(Millis),
-    /// What was committed before a place in the write-ahead log of one PostgreSQL server: `16/B374D848`. It is what
-    /// `pg_current_wal_lsn()` said at that moment.
+    /// Everything committed before a WAL position of one PostgreSQL server, such as `16/B374D848`.
+    /// This is the value of `pg_current_wal_lsn()` at that moment.
     Log(Lsn),
 }
 
 impl AsOf {
-    /// The position meant, if now is `now`.
+    /// Resolves to a position, given the current time.
     #[must_use]
     pub fn resolve(self, now: Timestamp) -> Position {
         match self {
@@ -166,10 +167,10 @@ impl AsOf {
         }
     }
 
-    /// The instant meant, if now is `now`, where no log is spoken of.
+    /// Resolves to an instant, given the current time.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidArgument`] for a place in a log.
+    /// [`ErrorCode::InvalidArgument`] for a log position.
     pub fn instant(self, now: Timestamp) -> Result<Hlc, Fault> {
         match self.resolve(now) {
             Position::Hlc(at) => Ok(at),
@@ -183,7 +184,8 @@ impl AsOf {
 }
 
 impl From<Position> for AsOf {
-    /// How people write a position: a time, unless only the exact position is it.
+    /// Converts a position to its user-facing form. That is a time, unless only the exact position
+    /// can express it.
     fn from(position: Position) -> Self {
         match position {
             Position::Hlc(at) if at.logical == 0 => Self::Time(at.wall),
@@ -202,8 +204,8 @@ impl From<Hlc> for AsOf {
 impl FromStr for AsOf {
     type Err = Fault;
 
-    /// Reads CockroachDB's forms: a time, a decimal HLC, or a negative interval in `ms`, `s`, `m` or `h`; and a log sequence number as
-    /// PostgreSQL writes it.
+    /// Parses CockroachDB's forms: a time, a decimal HLC, or a negative interval in `ms`, `s`, `m`
+    /// or `h`. Also parses an LSN in PostgreSQL's format.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let text = text.trim();
         let error = || {
@@ -217,7 +219,7 @@ impl FromStr for AsOf {
             )
         };
         if let Ok(lsn) = text.parse::<Lsn>() {
-            // Transactions are restored whole.
+            // Transactions are restored whole, so reject an ordinal.
             return match lsn.ordinal {
                 0 => Ok(Self::Log(lsn)),
                 _ => Err(error()),
@@ -338,7 +340,7 @@ mod tests {
         assert_eq!(Position::from(lsn).time(), None);
         assert_eq!(Position::from(lsn).to_string(), "2/0");
         assert_ne!(Position::from(lsn).kind(), Position::from(hlc).kind());
-        // As documented: kinds never meet, but the order is total.
+        // As documented, kinds are never mixed, but the order is total.
         assert!(Position::from(hlc) < Position::from(Lsn::ZERO));
     }
 }

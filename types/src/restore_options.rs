@@ -1,34 +1,38 @@
-//! What a restore makes of a backup besides its rows.
+//! Options that control what a restore creates besides rows.
 
 use serde::{Deserialize, Serialize};
 
-/// How a note begins that says what can be done with what a restore has brought.
+/// The prefix of a note that suggests a next step after a restore.
 pub const NEXT_STEP: &str = "next: ";
 
-/// The options of a restore. Sources that are nothing but rows know none of them.
+/// The options of a restore. Sources that contain only rows support none of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreOptions {
-    /// Whether everything but rows is restored.
+    /// Whether to restore everything except rows.
     pub schema_only: bool,
-    /// With [`Self::schema_only`]: whether all rows are read and compared as if they were restored, and written nowhere.
+    /// With [`Self::schema_only`], whether to read and check all rows as a restore would, without
+    /// writing them.
     pub verify_data: bool,
-    /// Whether foreign keys to tables that neither are restored nor exist are left out; otherwise they are an error.
+    /// Whether to skip foreign keys to tables that are neither restored nor present. Otherwise they
+    /// are an error.
     pub skip_missing_foreign_keys: bool,
-    /// Whether defaults that use a sequence which neither is restored nor exists are left out; otherwise they are an error.
+    /// Whether to skip defaults whose sequence is neither restored nor present. Otherwise they are
+    /// an error.
     pub skip_missing_sequences: bool,
-    /// Whether a sequence comes along without its owner, if that is a column of a table which is not restored.
+    /// Whether to restore a sequence without its owning column, if that column's table is not
+    /// restored.
     pub skip_missing_sequence_owners: bool,
-    /// Whether rights are granted, as far as there are roles for them.
+    /// Whether to restore privileges, for the roles that exist.
     pub grants: bool,
-    /// Whether objects get their owners; otherwise all belong to the role that restores.
+    /// Whether to restore owners. Otherwise the restoring role owns everything.
     pub owners: bool,
-    /// Whether what belongs to a role that does not exist belongs to the role that restores, and what is for such a role alone is left out;
-    /// otherwise both are errors.
+    /// Whether to tolerate missing roles. The restoring role then takes over their objects, and
+    /// objects that apply only to them are skipped. Otherwise both cases are errors.
     pub skip_missing_roles: bool,
 }
 
 impl Default for RestoreOptions {
-    /// Everything as it was, or not at all.
+    /// Restores everything exactly, or fails.
     fn default() -> Self {
         Self {
             schema_only: false,
@@ -44,13 +48,13 @@ impl Default for RestoreOptions {
 }
 
 impl RestoreOptions {
-    /// Whether rows are read: to be loaded, or only to be compared.
+    /// Returns whether rows are read, either to load or only to check them.
     #[must_use]
     pub fn reads_rows(&self) -> bool {
         !self.schema_only || self.verify_data
     }
 
-    /// The options that are not the usual ones, by the names that they have in CockroachDB or after its manner.
+    /// Returns the non-default options, under CockroachDB's names or names in its style.
     #[must_use]
     pub fn given(&self) -> Vec<&'static str> {
         let options = [

@@ -1,4 +1,4 @@
-//! The order-independent digest of a set of rows: what a restore is compared with its source by.
+//! An order-independent digest of a set of rows, used to compare a restore with its source.
 
 use serde::{Deserialize, Serialize};
 use twox_hash::{XxHash3_64, XxHash3_128};
@@ -6,18 +6,20 @@ use twox_hash::{XxHash3_64, XxHash3_128};
 use crate::digest::Digest;
 use crate::units::{ByteCount, RowCount};
 
-/// Count, bytes and digest of a set of rows, added up in any order and over any split into spans.
+/// The count, size and digest of a set of rows. The result is the same in any order and for any
+/// split into spans.
 ///
-/// The digest is the sum modulo 2^256, read little endian, of a number for every row: XXH3-128 of its value, seeded by XXH3-64 of its key, which is
-/// seeded by zero. It finds what went wrong, and not what somebody made to look right: that is what digests of objects are for. A BLAKE3 of each
-/// row cost more than all else that a restore does with it.
+/// The digest is the little-endian sum modulo 2^256 of one number per row. That number is the
+/// XXH3-128 of the row's value, seeded with the XXH3-64 (seed zero) of its key. It detects
+/// accidents but not tampering, which object digests cover. A BLAKE3 of each row would cost more
+/// than everything else that a restore does with the row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RowSum {
-    /// Rows added.
+    /// The number of rows.
     pub rows: RowCount,
-    /// Bytes of their keys and values.
+    /// The total size of their keys and values.
     pub bytes: ByteCount,
-    /// Sum of their digests.
+    /// The sum of their digests.
     pub digest: Digest,
 }
 
@@ -76,7 +78,7 @@ mod tests {
         one[0] = 1;
         let mut samples = vec![[0; 32], [0xff; 32], one];
         samples.extend((0..20u8).map(|n| Digest::of(&[n]).0));
-        // Ends of words that carry over, and do not.
+        // Add samples with and without a carry across word boundaries.
         samples
             .extend((0..32).map(|at| std::array::from_fn(|byte| if byte < at { 0xff } else { 0 })));
         for (left, right) in samples

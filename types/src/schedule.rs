@@ -1,4 +1,4 @@
-//! Schedules: backups that are submitted again and again.
+//! Schedules, which submit backups repeatedly.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -14,29 +14,29 @@ use crate::schedule_keys::ScheduleKeys;
 use crate::source::Target;
 use crate::time::Timestamp;
 
-/// What a schedule backs up, apart from when and as which layer.
+/// The specification of a schedule's backups, without their time or layer type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupTemplate {
     /// The source.
     pub source: SourceName,
-    /// What is covered.
+    /// The objects to back up.
     pub target: Target,
     /// The address of the collection's default store.
     pub collection: String,
-    /// How the collection is reached.
+    /// The access data of the collection.
     pub access: CollectionAccess,
     /// Whether incrementals keep every version since their parent's end.
     pub history: bool,
     /// Only workers whose locality contains this run the jobs.
     pub execution_locality: Locality,
-    /// What chains are encrypted with that begin from now on; `None`: they are not.
+    /// The keys for new chains. `None` leaves them unencrypted.
     pub keys: Option<ScheduleKeys>,
     /// Further options of the backups.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub job_options: JobOptions,
 }
 
-/// Which layers a schedule's backups write.
+/// The type of layer that a schedule's backups write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ScheduledLayer {
     /// A new full each time.
@@ -46,7 +46,7 @@ pub enum ScheduledLayer {
 }
 
 impl ScheduledLayer {
-    /// Its name in views and on the wire.
+    /// Returns the name used in views and on the wire.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -56,26 +56,26 @@ impl ScheduledLayer {
     }
 }
 
-/// What becomes of a schedule whose backup could not be submitted, failed or was cancelled.
+/// The action when a schedule's backup fails, is cancelled or cannot be submitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum OnFailure {
-    /// It runs again soon.
+    /// Run again soon.
     Retry,
-    /// It runs again at its next regular time.
+    /// Run again at the next scheduled time.
     #[default]
     Reschedule,
-    /// It is paused.
+    /// Pause the schedule.
     Pause,
 }
 
-/// What becomes of a schedule's run that is due while the one before is still under way.
+/// The action when a run is due while the previous one is still running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum OnPrevious {
-    /// Both run.
+    /// Run both.
     Start,
-    /// It is left out.
+    /// Skip the new run.
     Skip,
-    /// It waits for the end of the one before.
+    /// Wait for the previous run to end.
     #[default]
     Wait,
 }
@@ -83,7 +83,7 @@ pub enum OnPrevious {
 macro_rules! words {
     ($type:ident, $option:literal, $($variant:ident => $word:literal),+) => {
         impl $type {
-            /// Its name in options, views and on the wire.
+            /// Returns the name used in options, views and on the wire.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self {
@@ -101,7 +101,7 @@ macro_rules! words {
         impl FromStr for $type {
             type Err = Fault;
 
-            /// Reads the option's value, in any case.
+            /// Parses the option's value, ignoring case.
             fn from_str(text: &str) -> Result<Self, Fault> {
                 match text.to_ascii_lowercase().as_str() {
                     $($word => Ok(Self::$variant),)+
@@ -119,7 +119,7 @@ macro_rules! words {
 words!(OnFailure, "on_execution_failure", Retry => "retry", Reschedule => "reschedule", Pause => "pause");
 words!(OnPrevious, "on_previous_running", Start => "start", Skip => "skip", Wait => "wait");
 
-/// The run of a schedule that a job is.
+/// The scheduled run that a job belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ScheduledRun {
     /// The schedule.
@@ -128,56 +128,58 @@ pub struct ScheduledRun {
     pub due: Timestamp,
 }
 
-/// What an operator asks of a schedule.
+/// An operator's command for a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScheduleVerb {
-    /// It runs no more until it is resumed.
+    /// Stop running until resumed.
     Pause,
-    /// It runs again, first at this time.
+    /// Resume running, starting at `next`.
     Resume {
-        /// The next regular time, as the proposer's clock has it.
+        /// The next scheduled time, by the proposer's clock.
         next: Timestamp,
     },
-    /// It runs now, and then as usual.
+    /// Run now, and then as usual.
     RunNow,
-    /// It is forgotten, and the incrementals' schedule with that of their fulls. Jobs go on.
+    /// Remove the schedule. Dropping a full schedule also drops its incremental schedule. Jobs keep
+    /// running.
     Drop,
 }
 
-/// A schedule to make: of fulls, and, unless every run is one, of incrementals on them.
+/// A request to create a full schedule and, unless every run is a full, an incremental schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewSchedule {
-    /// What people call it. Labels need not differ.
+    /// The user's name for it. Labels need not be unique.
     pub label: String,
-    /// What is backed up.
+    /// The specification of the backups.
     pub template: BackupTemplate,
-    /// The id of the fulls' schedule.
+    /// The id of the full schedule.
     pub full: ScheduleId,
     /// When fulls are taken.
     pub full_cadence: Cadence,
-    /// The id of the incrementals' schedule, and when they are taken: regular times only, for they wait for the first full.
+    /// The id and cron expression of the incremental schedule. It has no next time yet, because it
+    /// waits for the first full.
     pub incremental: Option<(ScheduleId, String)>,
-    /// What becomes of a failure, of either.
+    /// The action when either schedule fails.
     pub on_failure: OnFailure,
-    /// What becomes of a full that is due while another is under way. An incremental always waits.
+    /// The action when a full is due while another is running. An incremental always waits.
     pub on_previous: OnPrevious,
 }
 
-/// What became of a run that was due.
+/// The outcome of a run that was due.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunResult {
-    /// It is this job.
+    /// The run was submitted as this job.
     Job(JobId),
-    /// It is left out: the one before is still under way, or a full follows in its place.
+    /// The run was skipped, because the previous one is still running or a full replaces it.
     Skipped,
-    /// It could not be submitted.
+    /// The run could not be submitted.
     Refused(Fault),
 }
 
-/// Changes to a schedule or its pair; what is `None` stays.
+/// Changes to a schedule or its pair. `None` leaves a value unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ScheduleChange {
-    /// The label of both.
+    /// The label of both schedules.
     pub label: Option<String>,
     /// When fulls are taken, and their next time.
     pub full: Option<Cadence>,
@@ -185,15 +187,15 @@ pub struct ScheduleChange {
     pub incremental: Option<Cadence>,
     /// Whether there are incrementals.
     pub pairing: Option<Pairing>,
-    /// Where backups go: an address, and how it is reached. Incrementals wait for a full there.
+    /// The new collection's address and access data. Incrementals wait for a full there.
     pub collection: Option<(String, CollectionAccess)>,
     /// Whether incrementals keep every version.
     pub history: Option<bool>,
-    /// What becomes of a failure.
+    /// The action after a failure.
     pub on_failure: Option<OnFailure>,
-    /// What becomes of a run that is due while another is under way; of fulls only.
+    /// The action when a full is due while another is running. It does not apply to incrementals.
     pub on_previous: Option<OnPrevious>,
-    /// What the chains that begin from now on are encrypted with.
+    /// The keys for new chains.
     pub keys: Option<ScheduleKeys>,
     /// The locality of the workers that run the backups.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
@@ -203,12 +205,12 @@ pub struct ScheduleChange {
     pub job_options: Option<JobOptions>,
 }
 
-/// Whether a schedule of fulls has one of incrementals.
+/// Whether a full schedule has an incremental schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pairing {
-    /// Every run is a full: the incrementals' schedule goes.
+    /// Every run is a full, and the incremental schedule is removed.
     Single,
-    /// If there is none, incrementals get a schedule of their own under this id, with these regular times.
+    /// Creates an incremental schedule with this id and cron expression, if there is none.
     Pair(ScheduleId, String),
 }
 
@@ -217,6 +219,6 @@ pub enum Pairing {
 pub struct Cadence {
     /// Five-field cron, in UTC.
     pub cron: String,
-    /// Its next time, as the proposer's clock has it.
+    /// The next run time, by the proposer's clock.
     pub next: Timestamp,
 }

@@ -1,25 +1,26 @@
-//! What the chains of a schedule are encrypted with, as the ledger holds it.
+//! The encryption keys of a schedule's chains, as the ledger stores them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::seal::SealedBytes;
 
-/// The keys of a schedule's chains: what may be shown of them, and the rest sealed.
+/// The keys of a schedule's chains. Displayable parts are in clear, and the rest is sealed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleKeys {
     /// Whether there is a passphrase among them.
     pub passphrase: bool,
-    /// The KMS keys, without anything but what tells one from another.
+    /// The KMS keys, reduced to the parts that identify them.
     pub kms: Vec<String>,
-    /// What a user gave, sealed with the cluster key: the leader opens it for each run.
+    /// The keys as the user gave them, sealed with the cluster key. The leader decrypts them for
+    /// each run.
     pub sealed: SealedBytes,
 }
 
-/// Keys that a schedule had before others took their place. A chain that was begun with them goes on with them.
+/// A schedule's previous keys. A chain that began with them continues to use them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerKeys {
-    /// How often the schedule's keys had been changed when they came.
+    /// The number of key changes that the schedule had when these keys were set.
     pub version: u32,
-    /// The keys; `None`: chains were not encrypted.
+    /// The keys, or `None` if chains were not encrypted.
     pub keys: Option<ScheduleKeys>,
 }

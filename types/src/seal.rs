@@ -1,4 +1,4 @@
-//! Bytes that the ledger may carry but not read.
+//! Encrypted bytes that the ledger carries but cannot read.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -20,28 +20,30 @@ pub enum SealPurpose {
     Verifier(UserName),
 }
 
-/// Bytes sealed with the cluster key: a key value used as a span bound, or a credential.
+/// Bytes sealed (encrypted) with the cluster key: a key value used as a span bound, or a
+/// credential.
 ///
-/// The ledger compares sealed bounds for equality only, so sealing is deterministic (AES-256-GCM-SIV). An empty value is
-/// the open end of a key space and is not sealed. `Debug` shows the length and never the content.
+/// The ledger compares sealed bounds for equality only, so sealing is deterministic
+/// (AES-256-GCM-SIV). An empty value is the open end of a key space and is not sealed. `Debug`
+/// shows the length and never the content.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SealedBytes(Box<[u8]>);
 
 impl SealedBytes {
-    /// Takes bytes that were sealed already.
+    /// Wraps bytes that are already sealed.
     #[must_use]
     pub fn from_sealed(bytes: impl Into<Box<[u8]>>) -> Self {
         Self(bytes.into())
     }
 
-    /// The open end of a key space.
+    /// Returns the open end of a key space.
     #[must_use]
     pub fn open_end() -> Self {
         Self::default()
     }
 
-    /// Whether this is the open end of a key space.
+    /// Returns whether this is the open end of a key space.
     #[must_use]
     pub fn is_open_end(&self) -> bool {
         self.0.is_empty()

@@ -1,4 +1,4 @@
-//! Where a source without time travel ended.
+//! The end positions of log-based sources.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -6,19 +6,19 @@ use std::collections::BTreeMap;
 use crate::position::{Hlc, Position};
 use crate::source::Relation;
 
-/// The end that a settling span has found for its member: a source that cannot be read as of the past knows it only when it is
-/// reached.
+/// The end that a settling span found for its member. A source that cannot be read as of a past
+/// time knows its end only on reaching it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MemberEnd {
-    /// Everything up to here is in the layer, by the member's own count.
+    /// The member's own position. Everything up to here is in the layer.
     pub position: Position,
-    /// The same by the clock: what was committed later is not in the layer.
+    /// The end as a time. Later commits are not in the layer.
     pub at: Hlc,
 }
 
 impl MemberEnd {
-    /// The end of a member of which two parts ended at these: everything up to the earlier position is in the layer, and nothing after
-    /// the later time.
+    /// Combines the ends of two parts of a member. The layer contains everything up to the earlier
+    /// position, and nothing after the later time.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -28,35 +28,38 @@ impl MemberEnd {
     }
 }
 
-/// What a settling span has found of the database that it stands for.
+/// The result of settling one database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettledDatabase {
-    /// Where it ended.
+    /// The database's end.
     pub end: MemberEnd,
-    /// The relations that the layer holds of the database, as of that end. Their definitions are empty, for the catalog has them, or those of
-    /// [`HeldRows`]. That of the database itself is one of [`MissingObjects`]; a database that is missing was dropped when it was created.
+    /// The database's relations in the layer, as of that end.
+    ///
+    /// A relation's definition is either empty, because the catalog file has it, or encodes
+    /// [`HeldRows`]. The definition of the database itself encodes [`MissingObjects`]. A missing
+    /// database is recorded as dropped at its creation.
     pub relations: Vec<Relation>,
-    /// Whether the member keeps its history from that end on, so that an incremental can follow.
+    /// Whether the member retains its history from that end on, so that an incremental can follow.
     pub keeps_history: bool,
 }
 
-/// What a layer holds of a relation in objects of its database, which many relations share.
+/// The amount of a relation's data that a layer stores in its database's shared objects.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldRows {
-    /// Rows.
+    /// The number of rows.
     pub rows: u64,
-    /// Their bytes.
+    /// Their size in bytes.
     pub bytes: u64,
 }
 
 impl HeldRows {
-    /// The definition of the relation in the layer's manifest: `ROWS BYTES`, in decimal digits.
+    /// Encodes the counts as the relation's definition in the manifest: `ROWS BYTES`, in decimal.
     #[must_use]
     pub fn definition(self) -> Vec<u8> {
         format!("{} {}", self.rows, self.bytes).into_bytes()
     }
 
-    /// Reads such a definition; `None` if it is another one.
+    /// Parses such a definition. Returns `None` for any other format.
     #[must_use]
     pub fn of_definition(definition: &[u8]) -> Option<Self> {
         let (rows, bytes) = std::str::from_utf8(definition).ok()?.split_once(' ')?;
@@ -67,18 +70,21 @@ impl HeldRows {
     }
 }
 
-/// What a layer was made without though it was asked for, each with why: tables by their names, and under the empty name the database itself.
+/// The requested objects that a layer lacks, each with the reason. Keys are table names, and the
+/// empty name means the database itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MissingObjects(pub BTreeMap<String, String>);
 
 impl MissingObjects {
-    /// Bytes of a definition at most: the ledger keeps it until there is a manifest.
+    /// The maximum size of a definition in bytes. The ledger stores it until the manifest is
+    /// written.
     const LONGEST: usize = 16 << 10;
-    /// Bytes of one reason at most.
+    /// The maximum size of one reason in bytes.
     const LONGEST_REASON: usize = 600;
 
-    /// The definition of the database in the layer's manifest: a zero byte before each name and each reason. Empty if nothing is missing. Long reasons
-    /// are cut, and what is beyond 16 KiB is left out.
+    /// Encodes the list as the database's definition in the manifest, with a zero byte before each
+    /// name and each reason. It is empty if nothing is missing. Long reasons are truncated, and
+    /// entries beyond 16 KiB are dropped.
     #[must_use]
     pub fn definition(&self) -> Vec<u8> {
         let mut definition = Vec::new();
@@ -87,7 +93,7 @@ impl MissingObjects {
             if definition.len() + name.len() + why.len() + 2 > Self::LONGEST {
                 break;
             }
-            // Names and messages of a server have no zero byte: they end with one.
+            // A server's names and messages are zero-terminated, so they contain no zero byte.
             for text in [name.as_str(), why] {
                 definition.push(0);
                 definition.extend_from_slice(text.as_bytes());
@@ -96,7 +102,7 @@ impl MissingObjects {
         definition
     }
 
-    /// Reads such a definition; nothing is missing by any other one.
+    /// Parses such a definition. Any other format means that nothing is missing.
     #[must_use]
     pub fn of_definition(definition: &[u8]) -> Self {
         let text = std::str::from_utf8(definition).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Sources, their members, and what is in them.
+//! Sources, their members and their contents.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -17,27 +17,29 @@ use crate::time::Timestamp;
 pub struct MemberRecord {
     /// Its name, unique in the source.
     pub name: MemberName,
-    /// Where it is; its data is read and written by workers there.
+    /// Its locality. Workers there read and write its data.
     pub locality: Locality,
-    /// How workers reach it: `host:port` for `mvcc`, a connection string without password for `postgres`.
+    /// How workers reach it: `host:port` for `mvcc`, a connection string without password for
+    /// `postgres`.
     pub address: String,
     /// Its password, sealed with the cluster key for this address.
     pub secret: Option<SealedBytes>,
-    /// What backups may take of it.
+    /// The limits on the resources that backups may use.
     #[serde(default)]
     pub limits: MemberLimits,
 }
 
-/// Bounds of what backups take of a member. `None`: what is usual for its kind.
+/// The limits on a member's resources that backups may use. `None` selects the default for the kind
+/// of source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MemberLimits {
-    /// Streams of data that one worker reads at once: a session each.
+    /// The number of concurrent data streams per worker. Each uses one session.
     #[serde(default)]
     pub streams: Option<u32>,
-    /// Bytes of rows that one worker reads a second.
+    /// The bytes of rows that one worker may read per second.
     #[serde(default)]
     pub bytes_per_second: Option<u64>,
-    /// Bytes of log that a hold may keep on the member's disk before it is given up.
+    /// The bytes of log that a hold may retain on the member's disk before it is dropped.
     #[serde(default)]
     pub wal_budget: Option<u64>,
 }
@@ -47,9 +49,9 @@ pub struct MemberLimits {
 pub struct SourceRecord {
     /// Its name, unique in the cluster.
     pub name: SourceName,
-    /// What it is.
+    /// The kind of source.
     pub kind: SourceKind,
-    /// Its members, in the order of their names.
+    /// Its members, sorted by name.
     pub members: Vec<MemberRecord>,
     /// When it was registered.
     pub registered_at: Timestamp,
@@ -60,7 +62,8 @@ pub type DatabaseName = String;
 
 /// A table, qualified by its database. Prints as `database.table`.
 ///
-/// With an empty `table` it names the database itself, and prints as the database: see [`Relation`].
+/// With an empty `table` it names the database itself, and prints as the database's name. See
+/// [`Relation`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TableName {
     /// The database.
@@ -70,7 +73,7 @@ pub struct TableName {
 }
 
 impl TableName {
-    /// The name of a database itself.
+    /// Returns the name that refers to a database itself.
     #[must_use]
     pub fn of_database(database: impl Into<DatabaseName>) -> Self {
         Self {
@@ -79,19 +82,21 @@ impl TableName {
         }
     }
 
-    /// Whether it names a database itself, and no table in it.
+    /// Returns whether this names a database instead of a table.
     #[must_use]
     pub fn is_database(&self) -> bool {
         self.table.is_empty()
     }
 
-    /// Whether it stands for many tables: `database.*`, or, where tables are in schemas, `database.schema.*`.
+    /// Returns whether this is a wildcard: `database.*`, or `database.schema.*` for sources with
+    /// schemas.
     #[must_use]
     pub fn is_pattern(&self) -> bool {
         self.prefix().is_some()
     }
 
-    /// Whether it is a table, or stands for it. A pattern also stands for a narrower one, and for no database itself.
+    /// Returns whether this equals or matches `name`. A pattern also matches narrower patterns, but
+    /// never a database itself.
     #[must_use]
     pub fn covers(&self, name: &Self) -> bool {
         if self == name {
@@ -101,7 +106,7 @@ impl TableName {
         self.database == name.database && self.prefix().is_some_and(is_of)
     }
 
-    /// How the tables that a pattern stands for begin.
+    /// Returns the prefix of the table names that a pattern matches.
     pub(crate) fn prefix(&self) -> Option<&str> {
         let prefix = self.table.strip_suffix('*')?;
         (prefix.is_empty() || prefix.ends_with('.')).then_some(prefix)
@@ -136,20 +141,21 @@ impl FromStr for TableName {
     }
 }
 
-/// What a backup or restore covers.
+/// The objects that a backup or restore covers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Target {
     /// Everything in the source.
     #[default]
     Source,
-    /// Whole databases: later layers may gain or lose tables freely.
+    /// Whole databases. Later layers may gain or lose tables freely.
     Databases(Vec<DatabaseName>),
-    /// Single tables, and patterns ([`TableName::is_pattern`]): later layers may gain or lose tables that these stand for.
+    /// Individual tables and patterns ([`TableName::is_pattern`]). Later layers may gain or lose
+    /// tables that match.
     Tables(Vec<TableName>),
 }
 
 impl Target {
-    /// Whether a table, or all that a pattern stands for, is covered.
+    /// Returns whether the target covers a table, or everything that a pattern matches.
     #[must_use]
     pub fn covers(&self, name: &TableName) -> bool {
         match self {
@@ -159,7 +165,7 @@ impl Target {
         }
     }
 
-    /// A pattern in it, if there is one.
+    /// Returns one of the target's patterns, if it has any.
     #[must_use]
     pub fn pattern(&self) -> Option<&TableName> {
         match self {
@@ -168,7 +174,8 @@ impl Target {
         }
     }
 
-    /// In one spelling: two that cover the same give the same text, in whatever order their names were written.
+    /// Returns a canonical text, which is the same for equal targets regardless of the order of
+    /// their names.
     #[must_use]
     pub fn normal(&self) -> String {
         match self {
@@ -203,20 +210,21 @@ impl fmt::Display for Target {
 
 /// A relation as a member describes it at a position.
 ///
-/// A database itself is one too, without rows, under a name without a table: so layers hold databases that have no tables, and restores make
-/// them.
+/// A database also counts as a relation, with no rows and an empty table name. This lets layers
+/// contain, and restores create, databases without tables.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Relation {
-    /// The member's number for it. A table that was dropped and made again has a new one.
+    /// The member's id for it. A table that is dropped and recreated gets a new one.
     pub id: RelationId,
     /// Its name at that position.
     pub name: TableName,
-    /// When it was created: an incremental reads a relation created in its window from the beginning.
+    /// The position of its creation. An incremental reads a relation created in its window from the
+    /// beginning.
     pub created_at: crate::position::Position,
-    /// When it was dropped, if that lies before the end of what the description covers: a layer with history also lists the
-    /// relations that were dropped in its window. `None` while it exists.
+    /// The position at which it was dropped, or `None` if it exists at the end of the described
+    /// period. A layer with history also lists the relations that were dropped in its window.
     pub dropped_at: Option<crate::position::Position>,
-    /// Definition in the source's own terms, opaque to everything but the source.
+    /// The definition in the source's own format, which is opaque to everything else.
     pub definition: Vec<u8>,
 }
 
@@ -242,7 +250,7 @@ mod tests {
             ("shop.public.*", "shop.*", false),
             ("shop.public.orders", "shop.public.orders", true),
             ("shop.public.orders", "shop.public.*", false),
-            // A star anywhere else is a name's.
+            // A star in any other position is part of the name.
             ("shop.ord*", "shop.orders", false),
             ("shop.ord*", "shop.ord*", true),
         ];

@@ -1,4 +1,5 @@
-//! Spans: half-open ranges of one relation on one member, and the objects that hold them.
+//! Spans, which are half-open ranges of one relation on one member, and the objects that store
+//! them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,9 +9,11 @@ use crate::ids::RelationId;
 use crate::seal::SealedBytes;
 use crate::units::{ByteCount, RowCount};
 
-/// A half-open range of keys in clear: `[start, end)`. An empty `end` is the open end of the key space.
+/// A half-open range of unencrypted keys: `[start, end)`. An empty `end` is the open end of the key
+/// space.
 ///
-/// Only sources, workers and the format see keys in clear; the ledger holds [`SealedBytes`] bounds.
+/// Only sources, workers and the format see unencrypted keys. The ledger stores [`SealedBytes`]
+/// bounds.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KeyRange {
     /// First key that belongs to the range.
@@ -20,19 +23,19 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
-    /// The whole key space.
+    /// Returns the whole key space.
     #[must_use]
     pub fn all() -> Self {
         Self::default()
     }
 
-    /// Whether the key lies in the range.
+    /// Returns whether the key lies in the range.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         key >= self.start.as_ref() && (self.end.is_empty() || key < self.end.as_ref())
     }
 
-    /// Whether the two ranges have a key in common.
+    /// Returns whether the two ranges have a key in common.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         (other.end.is_empty() || self.start < other.end)
@@ -41,7 +44,7 @@ impl KeyRange {
 }
 
 impl std::fmt::Debug for KeyRange {
-    /// Keys are row data and never reach a log.
+    /// Hides keys, which are row data and must never be logged.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -52,37 +55,39 @@ impl std::fmt::Debug for KeyRange {
     }
 }
 
-/// A span as a planner proposes it: bounds sealed, with the weight that progress is measured by.
+/// A span as a planner proposes it, with sealed bounds and a weight for measuring progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedSpan {
-    /// The relation, as its member numbers it.
+    /// The member's id for the relation.
     pub relation: RelationId,
-    /// First key, sealed; the open end if the span starts where the relation does.
+    /// The sealed first key, or the open end if the span starts at the start of the relation.
     pub start: SealedBytes,
-    /// First key after the span, sealed; the open end if the span ends where the relation does.
+    /// The sealed first key after the span, or the open end if the span reaches the end of the
+    /// relation.
     pub end: SealedBytes,
     /// Estimated bytes.
     pub weight: ByteCount,
-    /// Whether it waits until every other span of the job is done: it settles what they could only read one by one.
+    /// Whether this is a settling span. It waits for all other spans of the job, and reconciles
+    /// what they read independently.
     pub settles: bool,
 }
 
-/// What an object holds.
+/// The kind of content in an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ObjectKind {
-    /// Versions of the rows of a span, by key: a span file.
+    /// A span file: the row versions of a span, ordered by key.
     Rows,
-    /// Rows of a relation as one snapshot showed them, without keys or positions: a tuple file.
+    /// A tuple file: a relation's rows under one snapshot, without keys or positions.
     Tuples,
-    /// Something in the source's own terms: a catalog file.
+    /// A catalog file, in the source's own format.
     Catalog,
 }
 
 impl ObjectKind {
-    /// All there are.
+    /// Every kind.
     pub const ALL: [Self; 3] = [Self::Rows, Self::Tuples, Self::Catalog];
 
-    /// What the name of such an object ends with.
+    /// Returns the name suffix of such objects.
     #[must_use]
     pub const fn suffix(self) -> &'static str {
         match self {
@@ -93,24 +98,26 @@ impl ObjectKind {
     }
 }
 
-/// A durable object, as a checkpoint and a manifest name it.
+/// A reference to a durable object, as used in checkpoints and manifests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectRef {
-    /// Its name under the layer's `data/`, which carries job, task, epoch and sequence, and the object's kind.
+    /// The name under the layer's `data/`. It encodes the job, task, epoch, sequence number and
+    /// kind.
     pub name: String,
     /// Stored length.
     pub length: ByteCount,
     /// Digest of the stored bytes.
     pub digest: Digest,
-    /// Rows (of a span file: versions) in it; a catalog file has none.
+    /// The number of rows, or of versions in a span file. A catalog file has none.
     pub rows: RowCount,
-    /// Bytes of keys and values, of a tuple file all bytes of its rows, of a catalog file all that it holds, before compression.
+    /// The uncompressed size: the keys and values of a span file, all row bytes of a tuple file, or
+    /// the whole content of a catalog file.
     pub logical: ByteCount,
 }
 
 impl ObjectRef {
-    /// What the object holds. Its name says so, by its [`ObjectKind::suffix`], and nothing else does: names are given in one place, never
-    /// change, and are part of every record that was ever written of an object.
+    /// Returns the object's kind, which only the name's [`ObjectKind::suffix`] records. Names are
+    /// assigned in one place, never change, and are part of every record of an object.
     #[must_use]
     pub fn kind(&self) -> ObjectKind {
         let kinds = ObjectKind::ALL.into_iter();

@@ -1,4 +1,5 @@
-//! What a job is to do, resolved: everything a leader or a worker needs to know, fixed when the job is accepted.
+//! Resolved job specifications. They contain everything that a leader or worker needs, and are
+//! fixed when the job is accepted.
 
 use serde::{Deserialize, Serialize, Serializer, ser};
 use std::collections::BTreeMap;
@@ -17,10 +18,11 @@ use crate::source::{DatabaseName, MemberRecord, TableName, Target};
 use crate::source_kind::SourceKind;
 use crate::time::Timestamp;
 
-/// A layer's place in its collection, relative to the collection's root.
+/// A layer's path, relative to its collection's root.
 ///
-/// A full is `YYYY/MM/DD-HHMMSS.ss`; an incremental on it is
-/// `incrementals/<full>/YYYYMMDD/HHMMSS.ss-YYYYMMDD-HHMMSS.ss` (end, then start), as in CockroachDB.
+/// A full is `YYYY/MM/DD-HHMMSS.ss`. An incremental on it is
+/// `incrementals/<full>/YYYYMMDD/HHMMSS.ss-YYYYMMDD-HHMMSS.ss` (end, then start), as in
+/// CockroachDB.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LayerPath {
     /// The full backup that heads the chain.
@@ -30,7 +32,7 @@ pub struct LayerPath {
 }
 
 impl LayerPath {
-    /// The path of a full.
+    /// Returns the path of a full.
     #[must_use]
     pub fn full(subdir: impl Into<String>) -> Self {
         Self {
@@ -39,7 +41,7 @@ impl LayerPath {
         }
     }
 
-    /// The path of an incremental of the chain headed by `full`.
+    /// Returns the path of an incremental in the chain of `full`.
     #[must_use]
     pub fn incremental(full: impl Into<String>, own: impl Into<String>) -> Self {
         Self {
@@ -72,32 +74,32 @@ pub enum BackupMode {
 /// The layer that an incremental continues.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentLayer {
-    /// Where it is.
+    /// The parent's path.
     pub path: LayerPath,
-    /// Digest of its manifest: a replaced parent is noticed.
+    /// The digest of its manifest, which detects a replaced parent.
     pub manifest: Digest,
     /// Its end, which is this layer's start.
     pub end: Hlc,
 }
 
-/// One member as a backup sees it.
+/// A member that a backup reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupMember {
     /// The member as registered when the job was accepted.
     pub member: MemberRecord,
 }
 
-/// Which hold keeps the history that a backup reads.
+/// The hold that retains the history that a backup reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HoldUse {
-    /// One of the job's own, released when the job is over.
+    /// The job's own hold, released when the job ends.
     Job,
-    /// One of the job's own; when the job succeeds it is kept for the incrementals to come.
+    /// The job's own hold, kept for later incrementals if the job succeeds.
     StartChain,
-    /// The one that the chain's full started.
+    /// The hold that the chain's full created.
     Chain(HoldId),
-    /// None: the backup is a compaction. It reads no source, but merges these layers of its chain, oldest first, with the digest of each
-    /// manifest.
+    /// No hold, because the backup is a compaction and reads no source. It merges these layers of
+    /// its chain, given oldest first with their manifest digests.
     Merge(Vec<(LayerPath, Digest)>),
 }
 
@@ -110,19 +112,21 @@ pub struct BackupSpec {
     pub kind: SourceKind,
     /// Its members.
     pub members: Vec<BackupMember>,
-    /// What is covered.
+    /// The objects to back up.
     pub target: Target,
-    /// The address of the collection's default store, by which collections are told apart.
+    /// The address of the collection's default store, which identifies the collection.
     pub collection: String,
-    /// How its stores are reached.
+    /// The access data of its stores.
     #[serde(default)]
     pub access: CollectionAccess,
-    /// Where the layer goes.
+    /// The path of the new layer.
     pub path: LayerPath,
-    /// The layer that this one continues; `None` for a full.
+    /// The layer that this one continues, or `None` for a full.
     pub parent: Option<ParentLayer>,
-    /// The layer's inclusive end: every member is read as of this position. Of a source whose history is a log
-    /// ([`SourceKind::is_logged`]) when the job was accepted: it ends later, where its members are when all is read.
+    /// The layer's inclusive end. Every member is read as of this position.
+    ///
+    /// For a log-based source ([`SourceKind::is_logged`]), this is the time when the job was
+    /// accepted. The layer ends later, at the members' positions once everything is read.
     pub end: Hlc,
     /// Whether every version since the parent's end is kept.
     pub history: bool,
@@ -130,17 +134,17 @@ pub struct BackupSpec {
     pub execution_locality: Locality,
     /// Logical bytes after which a worker closes a part and checkpoints it.
     pub part_size: u64,
-    /// Which hold keeps the history that is read.
+    /// The hold that retains the history to read.
     pub hold: HoldUse,
     /// The chain's key, if it is encrypted.
     pub encryption: Option<ChainKey>,
-    /// Further options. [`JobSpec`] stores them, and a specification by itself does not.
+    /// Further options. They are serialised with [`JobSpec`], not with this struct.
     #[serde(skip)]
     pub job_options: JobOptions,
 }
 
 impl BackupSpec {
-    /// The layers that a compaction merges, oldest first; none of any other backup.
+    /// Returns the layers that a compaction merges, oldest first. Empty for any other backup.
     #[must_use]
     pub fn merged(&self) -> &[(LayerPath, Digest)] {
         match &self.hold {
@@ -149,14 +153,14 @@ impl BackupSpec {
         }
     }
 
-    /// Whether it merges layers instead of reading its source.
+    /// Returns whether the backup merges layers instead of reading its source.
     #[must_use]
     pub fn is_compaction(&self) -> bool {
         matches!(self.hold, HoldUse::Merge(_))
     }
 }
 
-/// One member as a restore sees it.
+/// A member that a restore writes to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreMember {
     /// The member that is written.
@@ -174,25 +178,28 @@ pub struct RestoreSpec {
     pub kind: SourceKind,
     /// Its members, with the members of the backup that they receive.
     pub members: Vec<RestoreMember>,
-    /// What is restored.
+    /// The objects to restore.
     pub target: Target,
-    /// The address of the collection's default store, by which collections are told apart.
+    /// The address of the collection's default store, which identifies the collection.
     pub collection: String,
-    /// How its stores are reached.
+    /// The access data of its stores.
     #[serde(default)]
     pub access: CollectionAccess,
     /// The layers to merge, oldest first, with the digest of each manifest.
     pub layers: Vec<(LayerPath, Digest)>,
-    /// The position that is restored: an instant, or, of one member, what was committed before a place in its log.
+    /// The position to restore: an instant, or for a single member everything committed before a
+    /// log position.
     pub as_of: Position,
     /// Databases that get another name: old → new.
     pub renamed: BTreeMap<DatabaseName, DatabaseName>,
-    /// Single tables that get another name, schema or database: old → new. It counts before [`Self::renamed`].
+    /// Individual tables that get another name, schema or database: old → new. This takes
+    /// precedence over [`Self::renamed`].
     #[serde(with = "pairs")]
     pub tables: BTreeMap<TableName, TableName>,
     /// Its other options.
     pub options: RestoreOptions,
-    /// Whether the databases must exist already (tables restored into them) or must not (whole databases).
+    /// Whether the databases must exist already (tables restored into them) or must not (whole
+    /// databases).
     pub into_existing: bool,
     /// Only workers whose locality contains this run the job.
     pub execution_locality: Locality,
@@ -200,13 +207,13 @@ pub struct RestoreSpec {
     pub part_size: u64,
     /// The chain's key, if it is encrypted.
     pub encryption: Option<ChainKey>,
-    /// Further options. [`JobSpec`] stores them, and a specification by itself does not.
+    /// Further options. They are serialised with [`JobSpec`], not with this struct.
     #[serde(skip)]
     pub job_options: JobOptions,
 }
 
 impl RestoreSpec {
-    /// The options that are not the usual ones, as a description ends with them.
+    /// Formats the non-default options for the end of a description.
     fn options(&self) -> String {
         let given = self.options.given().into_iter().map(str::to_owned);
         let given: Vec<String> = given.chain(self.job_options.given()).collect();
@@ -217,12 +224,12 @@ impl RestoreSpec {
     }
 }
 
-/// A verify job: looks at every object of the layers, and compares it with what the manifests say.
+/// A verify job, which compares every object of the layers with the manifests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifySpec {
-    /// The address of the collection's default store, by which collections are told apart.
+    /// The address of the collection's default store, which identifies the collection.
     pub collection: String,
-    /// How its stores are reached.
+    /// The access data of its stores.
     #[serde(default)]
     pub access: CollectionAccess,
     /// The layers, oldest first, with the digest of each manifest.
@@ -245,28 +252,29 @@ impl VerifySpec {
     }
 }
 
-/// An expiry: removes whole chains of a collection. Which ones was decided when it was accepted.
+/// An expiry job, which removes whole chains from a collection. The chains are selected when it is
+/// accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpireSpec {
-    /// The address of the collection's default store, by which collections are told apart.
+    /// The address of the collection's default store, which identifies the collection.
     pub collection: String,
-    /// How its stores are reached.
+    /// The access data of its stores.
     #[serde(default)]
     pub access: CollectionAccess,
-    /// The chains, by the directories of their fulls, in the order in which they go.
+    /// The directories of the chains' fulls, in removal order.
     pub chains: Vec<String>,
-    /// The rule that they were chosen by, as a description shows it.
+    /// The rule that selected them, as shown in the job's description.
     pub rule: String,
-    /// Always empty: no worker takes part.
+    /// Always empty, because no worker takes part.
     pub execution_locality: Locality,
 }
 
 impl ExpireSpec {
-    /// Chains that one job removes at most: it is one entry of the raft log.
+    /// The maximum number of chains per job, which must fit into one Raft log entry.
     pub const MOST_CHAINS: usize = 1000;
 }
 
-/// What a job is to do.
+/// The specification of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "StoredSpec")]
 pub enum JobSpec {
@@ -278,12 +286,14 @@ pub enum JobSpec {
     Verify(VerifySpec),
     /// An expiry.
     Expire(ExpireSpec),
-    /// A verification that reads nothing: only whether every object is there with its length, as listings of the stores tell.
+    /// A verification that reads no objects. It only checks in the stores' listings that every
+    /// object exists with the right length.
     CheckFiles(VerifySpec),
 }
 
-/// A [`JobSpec`] as it is stored and sent: [`JobOptions`] stand beside the specification, and only where there are any. What does not know
-/// them refuses such a job, and does not ignore them. Variants are added at the end only.
+/// The serialised form of a [`JobSpec`]. Non-default [`JobOptions`] use separate variants, so that
+/// an older release rejects such a job instead of ignoring its options. Add variants only at the
+/// end.
 #[derive(Deserialize)]
 enum StoredSpec {
     Backup(BackupSpec),
@@ -316,7 +326,7 @@ impl From<StoredSpec> for JobSpec {
 }
 
 impl Serialize for JobSpec {
-    /// As [`StoredSpec`] reads it.
+    /// Serialises in the layout of [`StoredSpec`].
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let name = "JobSpec";
         match self {
@@ -356,7 +366,7 @@ impl JobSpec {
         }
     }
 
-    /// How the collection's stores are reached.
+    /// Returns the access data of the collection's stores.
     #[must_use]
     pub fn access(&self) -> &CollectionAccess {
         match self {
@@ -367,7 +377,7 @@ impl JobSpec {
         }
     }
 
-    /// The same, to renew secrets of it.
+    /// Returns the access data mutably, for renewing secrets.
     pub fn access_mut(&mut self) -> &mut CollectionAccess {
         match self {
             Self::Backup(spec) => &mut spec.access,
@@ -377,7 +387,8 @@ impl JobSpec {
         }
     }
 
-    /// The number of the store that takes the data of a member of a backup, by its place in the specification.
+    /// Returns the number of the store that receives a backup member's data. `member` is its index
+    /// in the specification.
     #[must_use]
     pub fn store_of(&self, member: u32) -> u16 {
         match self {
@@ -414,7 +425,8 @@ impl JobSpec {
         }
     }
 
-    /// The members that are read or written, in task order. A verification has none, and neither has an expiry.
+    /// Returns the members that are read or written, in task order. Verifications and expiries have
+    /// none.
     #[must_use]
     pub fn members(&self) -> Vec<&MemberRecord> {
         match self {
@@ -424,7 +436,7 @@ impl JobSpec {
         }
     }
 
-    /// The same, to be changed.
+    /// Returns the members mutably.
     pub fn members_mut(&mut self) -> Vec<&mut MemberRecord> {
         match self {
             Self::Backup(spec) => (spec.members.iter_mut())
@@ -444,12 +456,12 @@ impl JobSpec {
             Self::Backup(spec) => spec.encryption.as_ref(),
             Self::Restore(spec) => spec.encryption.as_ref(),
             Self::Verify(spec) | Self::CheckFiles(spec) => spec.encryption.as_ref(),
-            // What is removed is not read.
+            // An expiry does not read the chains that it removes.
             Self::Expire(_) => None,
         }
     }
 
-    /// The same, to be changed.
+    /// Returns the members mutably.
     pub fn encryption_mut(&mut self) -> Option<&mut ChainKey> {
         match self {
             Self::Backup(spec) => spec.encryption.as_mut(),
@@ -470,7 +482,7 @@ impl JobSpec {
         }
     }
 
-    /// The job as one line of prose, as job lists show it.
+    /// Returns a one-line description for job lists.
     #[must_use]
     pub fn describe(&self) -> String {
         match self {
@@ -498,7 +510,7 @@ impl JobSpec {
                 } else {
                     ""
                 };
-                // Where a log ends is not known before.
+                // The end of a log-based backup is not known in advance.
                 let as_of = if spec.kind.is_logged() {
                     String::new()
                 } else {
@@ -532,7 +544,7 @@ impl JobSpec {
         }
     }
 
-    /// The chains that the job writes, reads or removes, by the directories of their fulls.
+    /// Returns the chains that the job writes, reads or removes, as the directories of their fulls.
     pub fn chains(&self) -> impl Iterator<Item = &str> {
         let (one, layers, many): (Option<&String>, &[(LayerPath, Digest)], &[String]) = match self {
             Self::Backup(spec) => (Some(&spec.path.full), &[], &[]),
@@ -545,7 +557,7 @@ impl JobSpec {
     }
 }
 
-/// The time that names a full's directory.
+/// Returns the directory name of a full that ends at `end`.
 #[must_use]
 pub fn full_subdir(end: Timestamp) -> String {
     format!(
@@ -555,7 +567,8 @@ pub fn full_subdir(end: Timestamp) -> String {
     )
 }
 
-/// The two components that name an incremental's directory: end date, then end time and start.
+/// Returns the two components of an incremental's directory: the end date, then the end time and
+/// start.
 #[must_use]
 pub fn incremental_subdir(start: Timestamp, end: Timestamp) -> String {
     let hundredths = |time: Timestamp| time.as_millis() / 10 % 100;
@@ -569,7 +582,7 @@ pub fn incremental_subdir(start: Timestamp, end: Timestamp) -> String {
     )
 }
 
-/// A map as a list of pairs: text formats have maps with texts as keys only.
+/// Serialises a map as a list of pairs, because text formats allow only string keys.
 mod pairs {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
     use std::collections::BTreeMap;

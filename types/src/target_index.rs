@@ -1,22 +1,22 @@
-//! A target that is asked for many tables.
+//! An index for checking many tables against one target.
 
 use std::collections::BTreeSet;
 
 use crate::source::{DatabaseName, TableName, Target};
 
-/// The names of a [`Target`] in order. What it covers is found at once, however many names it has.
+/// The sorted names of a [`Target`]. Lookups are fast regardless of the number of names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TargetIndex<'a> {
     is_source: bool,
     databases: BTreeSet<&'a str>,
     /// Tables and patterns as they are written, each with its database.
     tables: BTreeSet<(&'a str, &'a str)>,
-    /// How the tables of patterns begin, each with its database.
+    /// The table name prefixes of patterns, each with its database.
     prefixes: BTreeSet<(&'a str, &'a str)>,
 }
 
 impl<'a> TargetIndex<'a> {
-    /// Of a target.
+    /// Builds the index of a target.
     #[must_use]
     pub fn of(target: &'a Target) -> Self {
         let (databases, tables): (&[DatabaseName], &[TableName]) = match target {
@@ -35,7 +35,7 @@ impl<'a> TargetIndex<'a> {
         }
     }
 
-    /// As [`Target::covers`].
+    /// Returns the same as [`Target::covers`].
     #[must_use]
     pub fn covers(&self, name: &TableName) -> bool {
         let (database, table) = (name.database.as_str(), name.table.as_str());
@@ -46,7 +46,7 @@ impl<'a> TargetIndex<'a> {
     }
 
     fn has_pattern_of(&self, database: &str, table: &str) -> bool {
-        // The beginnings that patterns have: nothing, and whatever ends with a dot.
+        // A pattern's prefix is either empty or ends with a dot.
         let dots = table.match_indices('.');
         let beginnings = dots.filter_map(|(dot, _)| table.get(..=dot));
         let mut beginnings = std::iter::once("").chain(beginnings);

@@ -1,4 +1,4 @@
-//! Wall-clock instants as data. Nothing here reads a clock: that is `env`'s business.
+//! Wall-clock instants as data. Only `env` reads a clock.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::units::Millis;
 #[serde(transparent)]
 pub struct Timestamp(u64);
 
-/// Why a text is not an instant.
+/// The error for an invalid time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("\"{text}\" is not a time: write it as 2026-11-23T19:08:00.5Z")]
 pub struct ParseTimeError {
@@ -24,7 +24,7 @@ impl Timestamp {
     /// The largest instant that can be printed (9999-12-30).
     pub const MAX: Self = Self(253_402_200_000_000_000);
 
-    /// From microseconds since the Unix epoch; later than [`Timestamp::MAX`] is cut to it.
+    /// Creates an instant from microseconds since the Unix epoch, clamped to [`Timestamp::MAX`].
     #[must_use]
     pub const fn from_micros(micros: u64) -> Self {
         if micros > Self::MAX.0 {
@@ -34,7 +34,7 @@ impl Timestamp {
         }
     }
 
-    /// From milliseconds since the Unix epoch.
+    /// Creates an instant from milliseconds since the Unix epoch.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self::from_micros(millis.saturating_mul(1000))
@@ -52,25 +52,25 @@ impl Timestamp {
         self.0 / 1000
     }
 
-    /// This instant moved into the future.
+    /// Adds a duration.
     #[must_use]
     pub const fn plus(self, by: Millis) -> Self {
         Self::from_micros(self.0.saturating_add(by.0.saturating_mul(1000)))
     }
 
-    /// This instant moved into the past, not before the epoch.
+    /// Subtracts a duration, saturating at the epoch.
     #[must_use]
     pub const fn minus(self, by: Millis) -> Self {
         Self(self.0.saturating_sub(by.0.saturating_mul(1000)))
     }
 
-    /// The time from `earlier` to this instant; zero if `earlier` is not earlier.
+    /// Returns the time since `earlier`, or zero if `earlier` is not earlier.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Millis {
         Millis(self.0.saturating_sub(earlier.0) / 1000)
     }
 
-    /// The instant as a calendar date and time in UTC, or `None` beyond the calendar.
+    /// Converts to a UTC calendar time, or `None` if it is out of range.
     fn to_calendar(self) -> Option<jiff::Timestamp> {
         i64::try_from(self.0)
             .ok()
@@ -98,7 +98,8 @@ impl fmt::Display for Timestamp {
 impl FromStr for Timestamp {
     type Err = ParseTimeError;
 
-    /// Reads RFC 3339, with `T` or a blank between date and time, or microseconds followed by `us`.
+    /// Parses RFC 3339, with `T` or a space between date and time, or microseconds followed by
+    /// `us`.
     fn from_str(text: &str) -> Result<Self, ParseTimeError> {
         let error = || ParseTimeError {
             text: text.to_owned(),

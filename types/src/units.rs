@@ -36,20 +36,20 @@ macro_rules! count {
 }
 
 count! {
-    /// Bytes. Prints in binary units: `12.4 MiB`.
+    /// A number of bytes. Prints in binary units: `12.4 MiB`.
     ByteCount
 }
 count! {
-    /// Rows (for a layer with history: row versions).
+    /// A number of rows, or of row versions for a layer with history.
     RowCount
 }
 count! {
-    /// A duration in milliseconds, where one is stored or replicated.
+    /// A duration in milliseconds, for values that are stored or replicated.
     Millis
 }
 
 impl Millis {
-    /// In the largest unit that says it exactly: `30d`, `36h`, `90min`, `1500ms`.
+    /// Formats the duration in the largest exact unit: `30d`, `36h`, `90min`, `1500ms`.
     #[must_use]
     pub fn in_words(self) -> String {
         const UNITS: [(u64, &str); 4] = [

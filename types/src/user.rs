@@ -8,16 +8,16 @@ use crate::error::{ErrorCode, Fault};
 use crate::seal::SealedBytes;
 use crate::time::Timestamp;
 
-/// The name of a user, as PostgreSQL takes one: 1 to 63 bytes, in which lower case and upper case differ.
+/// A user name by PostgreSQL's rules: 1 to 63 bytes, case-sensitive.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct UserName(String);
 
 impl UserName {
-    /// The longest name, in bytes: PostgreSQL's bound on identifiers, which clients rely on.
+    /// The maximum length in bytes. This is PostgreSQL's identifier limit, which clients rely on.
     pub const MAX_BYTES: usize = 63;
 
-    /// Checks and takes a name: any characters that can be seen, and blanks within.
+    /// Validates a name. It may contain any printable characters, and spaces except at either end.
     ///
     /// # Errors
     /// [`ErrorCode::InvalidArgument`], naming the offending text.
@@ -57,16 +57,17 @@ impl FromStr for UserName {
     }
 }
 
-/// A user, as the ledger holds one.
+/// A user, as the ledger stores it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRecord {
     /// The name, unique in the cluster.
     pub name: UserName,
-    /// What the password is checked against, a [`crate::ScramVerifier`] as text, sealed for the name. The password itself is nowhere.
+    /// The password's [`crate::ScramVerifier`] as text, sealed for the name. The password itself is
+    /// never stored.
     pub sealed: SealedBytes,
-    /// When the user was made.
+    /// The time when the user was created.
     pub created_at: Timestamp,
-    /// When the user got this password.
+    /// The time when the password was set.
     pub changed_at: Timestamp,
 }
 

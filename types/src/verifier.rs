@@ -1,4 +1,4 @@
-//! What a password is checked against.
+//! Password verifiers.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -7,20 +7,21 @@ use std::str::FromStr;
 
 use crate::error::{ErrorCode, Fault};
 
-/// How the text of a verifier begins: the mechanism that it is for.
+/// The prefix of a verifier's text, which names its mechanism.
 const PREFIX: &str = "SCRAM-SHA-256$";
-/// The longest text of a verifier: no client makes one of more than some 200 bytes.
+/// The maximum length of a verifier's text. Real clients produce at most about 200 bytes.
 const MAX_TEXT: usize = 1024;
 
-/// What a server keeps of a password for SCRAM-SHA-256 (RFC 5802, RFC 7677), in PostgreSQL's form:
+/// The server's record of a password for SCRAM-SHA-256 (RFC 5802, RFC 7677), in PostgreSQL's form:
 /// `SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>`.
 ///
-/// Nobody can log in with it, but passwords can be guessed with it: it is sealed wherever it is kept, and `Debug` does not show it.
+/// It cannot be used to log in, but it allows guessing the password. It is therefore always stored
+/// sealed, and `Debug` hides it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramVerifier {
-    /// How often the password was hashed, by which the client does it too.
+    /// The number of hash iterations, which the client must repeat.
     pub iterations: u32,
-    /// What was hashed with the password, which the client is told.
+    /// The salt, which is sent to the client.
     pub salt: Vec<u8>,
     /// The digest of the client's key.
     pub stored_key: [u8; 32],
@@ -29,12 +30,13 @@ pub struct ScramVerifier {
 }
 
 impl ScramVerifier {
-    /// The fewest rounds that are taken: what RFC 7677 asks for, and what PostgreSQL makes.
+    /// The minimum iteration count, as RFC 7677 requires and PostgreSQL generates.
     pub const MIN_ITERATIONS: u32 = 4096;
-    /// The most: beyond, a client would compute for a minute.
+    /// The maximum iteration count. Beyond it, a client would compute for a minute.
     pub const MAX_ITERATIONS: u32 = 10_000_000;
 
-    /// Whether a text says that it is one, rightly or not: no password begins so.
+    /// Returns whether `text` has the prefix of a verifier, even if it is malformed. No password
+    /// may have that prefix.
     #[must_use]
     pub fn is_claimed_by(text: &str) -> bool {
         text.starts_with(PREFIX)
@@ -66,7 +68,7 @@ impl FromStr for ScramVerifier {
     type Err = Fault;
 
     fn from_str(text: &str) -> Result<Self, Fault> {
-        // The text is not shown: it may be a password after all.
+        // Do not show the text, which may be a password.
         let malformed = |why: &str| {
             Fault::new(
                 ErrorCode::InvalidArgument,
@@ -111,7 +113,7 @@ impl FromStr for ScramVerifier {
 mod tests {
     use super::*;
 
-    /// What PostgreSQL's own tests have for the password `secret`.
+    /// The verifier for the password `secret` from PostgreSQL's own tests.
     const OF_POSTGRESQL: &str = "SCRAM-SHA-256$4096:VLK4RMaQLCvNtQ==$6YtlR4t69SguDiwFvbVgVZtuz6gpJQQqUMZ7IQJK5yI=:ps75jrHeYU4lXCcXI4O8oIdJ3eO8o2jirjruw9phBTo=";
 
     #[test]

@@ -1,24 +1,25 @@
-//! What a worker is told at its start.
+//! A worker's startup configuration.
 
 use holdfast_env::PlaintextPolicy;
 use holdfast_node::ClusterKey;
 use holdfast_types::{ClusterId, ErrorCode, Fault, Locality, WorkerId};
 
-/// The most tasks a worker takes at once; each holds a few parts in memory.
+/// The maximum number of concurrent tasks. Each holds a few parts in memory.
 const MAX_SLOTS: u32 = 256;
 
-/// What a worker is told at its start.
+/// A worker's startup configuration.
 #[derive(Debug, Clone)]
 pub struct WorkerConfig {
     /// Its name, unique in the cluster.
     pub id: WorkerId,
-    /// Where it is.
+    /// The worker's locality.
     pub locality: Locality,
-    /// How many tasks it does at once. Each takes at most three parts of memory.
+    /// The number of concurrent tasks. Each holds at most three parts in memory.
     pub slots: u32,
-    /// Addresses (`host:port`) of coordinators, at least one of them alive. The rest is learned from the leader.
+    /// Coordinator addresses (`host:port`), at least one of which must be alive. The leader
+    /// supplies the rest.
     pub coordinators: Vec<String>,
-    /// The cluster it belongs to, if it is known: a leader of another one is refused.
+    /// The worker's cluster, if known. A leader of another cluster is rejected.
     pub cluster: Option<ClusterId>,
     /// The cluster's key.
     pub cluster_key: ClusterKey,
@@ -28,7 +29,7 @@ pub struct WorkerConfig {
 }
 
 impl WorkerConfig {
-    /// A worker with two slots and no locality.
+    /// Creates a configuration with two slots and no locality.
     #[must_use]
     pub fn new(id: WorkerId, coordinators: Vec<String>, cluster_key: ClusterKey) -> Self {
         Self {
@@ -42,7 +43,7 @@ impl WorkerConfig {
         }
     }
 
-    /// Checks what can be checked without the outside.
+    /// Validates the configuration without any I/O.
     ///
     /// # Errors
     /// `InvalidArgument`, naming the setting.
@@ -71,7 +72,8 @@ impl WorkerConfig {
     }
 }
 
-/// Whether a text has the form `host:port`. What a coordinator tells is checked with it too.
+/// Returns whether `text` has the form `host:port`. Also used to validate addresses from
+/// coordinators.
 pub(crate) fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && host.len() <= 255 && port.parse::<u16>().is_ok_and(|port| port != 0)

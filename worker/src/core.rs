@@ -1,4 +1,4 @@
-//! What every part of one worker shares.
+//! The state that all parts of a worker share.
 
 use holdfast_collection::StoreProvider;
 use holdfast_env::Env;
@@ -16,10 +16,11 @@ use crate::config::WorkerConfig;
 use crate::stats::Stats;
 use crate::task::LayerCache;
 
-/// Tasks whose newest epoch is remembered. Jobs end long before as many tasks of theirs were leased again.
+/// The number of tasks whose newest epoch is remembered. Jobs end long before that many of their
+/// tasks are leased again.
 const REMEMBERED_TASKS: usize = 1 << 16;
 
-/// What every part of one worker shares.
+/// The state that all parts of a worker share.
 #[derive(Debug)]
 pub(crate) struct Core {
     pub(crate) config: WorkerConfig,
@@ -29,7 +30,7 @@ pub(crate) struct Core {
     pub(crate) confine_paths: Arc<AtomicBool>,
     pub(crate) sources: Arc<dyn SourceFactory>,
     pub(crate) stores: Arc<dyn StoreProvider>,
-    /// Closed whenever no lease is surely alive.
+    /// Closed whenever no lease is certainly alive.
     pub(crate) gate: Gate,
     /// One permit per slot.
     pub(crate) slots: Arc<Semaphore>,
@@ -39,14 +40,14 @@ pub(crate) struct Core {
     pub(crate) lifecycle: Lifecycle,
 }
 
-/// How a worker's life goes.
+/// The shutdown signals and outcome of a worker.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
-    /// Cancelled when everything is to end at once.
+    /// Cancelled to end everything immediately.
     pub(crate) over: CancellationToken,
-    /// Cancelled when the worker is to finish in order.
+    /// Cancelled to start a graceful shutdown.
     pub(crate) leaving: CancellationToken,
-    /// How it ended, once it has.
+    /// The outcome, once the worker has ended.
     pub(crate) ended: watch::Sender<Option<Result<(), Fault>>>,
 }
 
@@ -59,7 +60,7 @@ impl Lifecycle {
         }
     }
 
-    /// The worker has ended; the first word counts.
+    /// Records the worker's outcome. Only the first call counts.
     pub(crate) fn end(&self, how: Result<(), Fault>) {
         self.ended.send_if_modified(|ended| {
             let first = ended.is_none();
@@ -71,16 +72,18 @@ impl Lifecycle {
     }
 }
 
-/// Leases under which this process has begun to work.
+/// The leases under which this process has started work.
 ///
-/// A leader grants a lease again, under its old epoch, when the worker does not announce it. A worker that gave the lease up by itself
-/// (fenced, or its agent restarted) must not begin a second time under one epoch: object names and report numbers carry no more than the
-/// epoch to tell the two tries apart. It gives such a lease back, and gets another one.
+/// If a worker does not announce a lease, the leader grants it again under the same epoch. A worker
+/// that abandoned the lease (because it was fenced or its agent restarted) must not start again
+/// under that epoch. Only the epoch distinguishes two attempts in object names and report numbers.
+/// The worker therefore releases such a lease and gets a new one.
 #[derive(Debug, Default)]
 pub(crate) struct BegunLeases(Mutex<BTreeMap<TaskId, Epoch>>);
 
 impl BegunLeases {
-    /// Notes a lease. `false` if work under it, or under a later one of its task, has begun before.
+    /// Records a lease. Returns `false` if work has already started under it, or under a later
+    /// lease of the same task.
     pub(crate) fn begin(&self, lease: Lease) -> bool {
         let mut begun = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if begun
@@ -91,7 +94,7 @@ impl BegunLeases {
         }
         begun.insert(lease.task, lease.epoch);
         if begun.len() > REMEMBERED_TASKS {
-            // Job ids grow with time: the smallest is the oldest.
+            // Job ids grow with time, so the smallest is the oldest.
             begun.pop_first();
         }
         true

@@ -1,11 +1,12 @@
-//! Workers: they find the leader, hold leases, and read, pack and write what the leases are about.
+//! Workers. They find the leader, hold leases, and read, pack and write the leased data.
 //!
-//! A [`Worker`] is one actor that speaks with the leader, and one more for each task it does, which drives a chain of stages: reader, packer, uploader,
-//! reporter. A task begins at the frontier that the cluster has committed, makes one part durable at a time, and goes on when that is
-//! committed: so any worker can go on where another one stopped, and what is done twice is one part per stream at the most.
+//! A [`Worker`] has one actor that talks to the leader, and one actor per task. A task drives a
+//! pipeline of stages: reader, packer, uploader, reporter. It starts at the committed frontier,
+//! makes one part durable at a time, and continues once that part is committed. Any worker can
+//! therefore resume where another stopped, and at most one part per stream is repeated.
 //!
-//! A worker that does not hear from the leader for as long as a lease lasts stops by itself; whatever it had in flight carries its lease's
-//! epoch, and is never referenced.
+//! A worker stops by itself if it does not hear from the leader for a whole lease period. Its
+//! in-flight writes carry the old epoch and are never referenced.
 
 #![warn(missing_debug_implementations)]
 

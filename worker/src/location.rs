@@ -1,4 +1,4 @@
-//! Opening collections with what the leader says of them.
+//! Opens collections from the address and access data that the leader sends.
 
 use holdfast_collection::{CollectionStore, CollectionUri, Location};
 use holdfast_types::{CollectionAccess, Fault};
@@ -6,7 +6,7 @@ use holdfast_types::{CollectionAccess, Fault};
 use crate::core::Core;
 
 impl Core {
-    /// The stores of a collection, with their secrets.
+    /// Returns the stores of a collection, with their secrets decrypted.
     fn location(&self, address: &str, access: &CollectionAccess) -> Result<Location, Fault> {
         match &access.sealed {
             None => address.parse::<CollectionUri>().map(Location::from),
@@ -17,7 +17,7 @@ impl Core {
         }
     }
 
-    /// Opens a collection, to write to it.
+    /// Opens a collection for writing.
     pub(crate) async fn open_collection(
         &self,
         address: &str,

@@ -1,23 +1,24 @@
-//! What a worker has done since it started.
+//! A worker's counters since its start.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What a worker has done since it started. For metrics and tests; nothing depends on it.
+/// A worker's counters since its start. They are only for metrics and tests.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WorkerStats {
     /// The leader it is connected to.
     pub leader: Option<String>,
-    /// Leases held at present.
+    /// The number of leases currently held.
     pub leases: usize,
-    /// Streams that a leader welcomed.
+    /// The number of streams that a leader accepted.
     pub sessions: u64,
-    /// Times that all work was stopped because no leader had been heard for as long as a lease lasts.
+    /// The number of times that all work stopped because no leader responded for a whole lease
+    /// period.
     pub fenced: u64,
-    /// Tasks brought to their end.
+    /// Tasks that completed.
     pub finished: u64,
     /// Tasks that failed.
     pub failed: u64,
-    /// Leases given back.
+    /// Leases that were released.
     pub released: u64,
     /// Leases lost: refused, dropped by a leader, or fenced.
     pub lost: u64,

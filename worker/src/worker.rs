@@ -1,4 +1,4 @@
-//! A worker from the outside.
+//! The public interface of a worker.
 
 use holdfast_collection::StoreProvider;
 use holdfast_env::Env;
@@ -21,11 +21,12 @@ use crate::task::LayerCache;
 pub struct Worker;
 
 impl Worker {
-    /// Starts a worker on the current `LocalSet` (in production: that of the actix system; in the simulator: the host's). It looks for a leader by
-    /// itself, and works until it is shut down, dismissed, or the handle is dropped.
+    /// Starts a worker on the current `LocalSet`, which belongs to the actix system in production
+    /// and to the host in the simulator. The worker finds the leader by itself, and runs until it
+    /// is shut down or dismissed, or the handle is dropped.
     ///
     /// # Errors
-    /// `InvalidArgument` if the configuration cannot work.
+    /// `InvalidArgument` if the configuration is invalid.
     pub fn start(
         config: WorkerConfig,
         env: Env,
@@ -59,10 +60,10 @@ impl Worker {
     }
 }
 
-/// A running worker. Dropping it ends the worker at once, as a crash would.
+/// A running worker. Dropping it ends the worker immediately, as a crash would.
 pub struct WorkerHandle {
     core: Arc<Core>,
-    /// Kept alive.
+    /// Keeps the agent alive.
     agent: Supervised<Agent>,
 }
 
@@ -76,30 +77,30 @@ impl fmt::Debug for WorkerHandle {
 }
 
 impl WorkerHandle {
-    /// Stops all tasks, gives their leases back, says goodbye, and returns when that is done or has taken too long (about 15 s). May be
-    /// called again.
+    /// Stops all tasks, releases their leases and sends Goodbye. Returns when that is done, or
+    /// after about 15 s. May be called repeatedly.
     pub async fn shutdown(&self) {
         self.core.lifecycle.leaving.cancel();
-        // However it ends, it has ended.
+        // The outcome does not matter here.
         let _ = self.ended().await;
     }
 
-    /// Waits until the worker has ended: `Ok` after a shutdown, otherwise the reason, which the process should report and exit with. May be called
-    /// any number of times.
+    /// Waits until the worker has ended. Returns `Ok` after a shutdown, and otherwise the reason,
+    /// which the process should report before it exits. May be called repeatedly.
     ///
     /// # Errors
-    /// The leader's reason to dismiss this worker, such as a duplicate id or another cluster.
+    /// The leader's reason for dismissing this worker, such as a duplicate id or another cluster.
     pub async fn ended(&self) -> Result<(), Fault> {
         let mut ended = self.core.lifecycle.ended.subscribe();
         let outcome = match ended.wait_for(Option::is_some).await {
             Ok(outcome) => outcome.clone(),
             Err(_) => None,
         };
-        // The sender lives in `core`, which this handle holds: it cannot be gone.
+        // The sender lives in `core`, which this handle holds, so it cannot be gone.
         outcome.unwrap_or_else(|| Err(Fault::new(ErrorCode::Internal, "the worker vanished")))
     }
 
-    /// What the worker has done since it started.
+    /// Returns the worker's counters since its start.
     #[must_use]
     pub fn stats(&self) -> WorkerStats {
         self.core.stats.snapshot()

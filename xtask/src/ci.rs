@@ -1,27 +1,29 @@
-//! `cargo xtask ci`: the one gate. Fast checks first, then tests, then the simulator and the end-to-end tests. It fails at the first
-//! step that fails, and ends with what each step took.
+//! `cargo xtask ci`, the complete CI run. It runs fast checks first, then tests, then the simulator
+//! and the end-to-end tests. It stops at the first failing step, and finally prints each step's
+//! duration.
 
 use crate::step::{Steps, execute, execute_built, succeeds};
 use crate::{Result, ledger_fuzz, package, servers, tidy, tree};
 use clap::Args;
 use std::path::Path;
 
-/// Which parts of the gate run.
+/// Selects which parts of CI run.
 #[derive(Debug, Args)]
 pub(crate) struct CiArguments {
-    /// Leave out the simulator, the end-to-end tests and the demo
+    /// Skip the simulator, the end-to-end tests and the demo
     #[arg(long)]
     quick: bool,
 }
 
-/// The seeds of the simulator that a change must survive, beside those of `sim/regressions.txt`: as many as fit into an hour with everything else.
+/// The simulator seeds that a change must pass, in addition to those in `sim/regressions.txt`. The
+/// range is as large as fits into an hour with the other steps.
 const SEEDS: &str = "41..=100";
-/// How many of them run at once: one for each core of a small machine.
+/// The number of seeds that run in parallel, one per core of a small machine.
 const JOBS: u32 = 2;
-/// The seed whose run is done twice and compared line by line.
+/// The seed that is run twice and compared line by line.
 const META_SEED: u32 = 1;
 
-/// Runs the gate.
+/// Runs all CI steps.
 pub(crate) fn run(arguments: &CiArguments) -> Result<()> {
     let root = tree::root();
     let mut steps = Steps::default();
@@ -47,7 +49,7 @@ fn checks(steps: &mut Steps, root: &Path) -> Result<()> {
     if succeeds(root, "cargo deny --version") {
         steps.command("deny", root, "cargo deny --locked check")?;
     }
-    // With everything that the tests need, so that nothing is compiled twice with other features.
+    // Build with every feature that the tests need, so that nothing is compiled twice.
     steps.command(
         "build and clippy",
         root,
@@ -66,7 +68,8 @@ fn checks(steps: &mut Steps, root: &Path) -> Result<()> {
     )
 }
 
-/// Unit and property tests, and the conformance suites; the end-to-end crate has a step of its own.
+/// Runs the unit tests, property tests and conformance suites. The end-to-end crate has its own
+/// step.
 fn tests(root: &Path) -> Result<()> {
     if succeeds(root, "cargo nextest --version") {
         execute(
@@ -84,12 +87,14 @@ fn tests(root: &Path) -> Result<()> {
     }
 }
 
-/// Tests that run at once: one more than there are cores, for much of what they do is to wait for servers and for time to pass.
+/// Returns the number of parallel tests. It is one more than the core count, because tests spend
+/// much time waiting for servers and timers.
 fn at_once() -> usize {
     std::thread::available_parallelism().map_or(2, usize::from) + 1
 }
 
-/// With nextest over the whole workspace, so that what `tests` compiled is not compiled again with other features.
+/// Runs the end-to-end tests. nextest covers the whole workspace, so that what `tests` compiled is
+/// not recompiled with other features.
 fn end_to_end(root: &Path) -> Result<()> {
     if succeeds(root, "cargo nextest --version") {
         execute(
@@ -109,11 +114,11 @@ fn end_to_end(root: &Path) -> Result<()> {
 
 fn whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     steps.run("ledger fuzz", || ledger_fuzz::run_for_ci(u64::from(JOBS)))?;
-    // What the tests ran on: the profile `sim` is faster, and everything would be compiled once more.
+    // Reuse the test build. The `sim` profile is faster, but would require another full build.
     let mut sim = |name: &str, arguments: String| {
         steps.run(name, || execute_built(root, "holdfast-sim", &arguments))
     };
-    // First of all: without determinism no seed means anything.
+    // Check determinism first, because seeds are meaningless without it.
     sim("sim meta", format!("meta --seed {META_SEED}"))?;
     sim("sim regressions", format!("regressions --jobs {JOBS}"))?;
     sim("sim scenarios", format!("scenarios --jobs {JOBS}"))?;

@@ -1,11 +1,11 @@
-//! End-to-end tests that are run by themselves, for longer than the gate has time for, or with more than it has.
+//! Runs end-to-end tests separately, when they need more time or resources than CI has.
 
 use std::process::Command;
 
 use crate::package::run_command;
 use crate::{Result, tree};
 
-/// Runs the tests of one file with today's binary. The variables tell them how.
+/// Runs the tests of one file against the current binary, configured by `variables`.
 pub(crate) fn run(test: &str, variables: &[(&str, String)]) -> Result<()> {
     let build = "build --locked --package holdfast-cli".to_owned();
     let test = format!("test --locked --package holdfast-tests --test {test} -- --nocapture");

@@ -1,4 +1,5 @@
-//! `cargo xtask exactness`: many seeds of the random workloads that PostgreSQL backups must reproduce byte by byte. CI runs a few.
+//! `cargo xtask exactness` runs many seeds of the random workloads that PostgreSQL backups must
+//! reproduce byte for byte. CI runs a few.
 
 use clap::Args;
 use std::path::Path;
@@ -6,10 +7,10 @@ use std::process::{Command, ExitCode};
 
 use crate::tree;
 
-/// How much is tried.
+/// The options of the exactness tests.
 #[derive(Debug, Args)]
 pub(crate) struct ExactnessArguments {
-    /// Seeds, from the first on
+    /// The number of seeds to run
     #[arg(long, default_value_t = 100)]
     seeds: u64,
     /// The first seed
@@ -18,13 +19,15 @@ pub(crate) struct ExactnessArguments {
     /// The server's major version: 14 to 18
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(14..=18))]
     version: u32,
-    /// Back up and restore through a cluster of real processes, which are killed, frozen and cut off meanwhile, from a server of version 15. Even seeds change
-    /// the tables themselves too. About a minute a seed
+    /// Back up and restore a version 15 server through a cluster of real processes, which are
+    /// killed, frozen and disconnected meanwhile. Even seeds also alter the tables. Takes about a
+    /// minute per seed
     #[arg(long, conflicts_with = "version")]
     cluster: bool,
 }
 
-/// What is run: the tests within one process, or the one through a cluster.
+/// The cargo arguments for the in-process test. The next constants are for the instants test and
+/// the cluster test.
 const WITHIN: [&str; 8] = [
     "test",
     "--package",
@@ -56,7 +59,8 @@ const THROUGH: [&str; 8] = [
     "restored_databases_are_the_truth_whatever_is_killed",
 ];
 
-/// Runs the tests with those seeds; most of its time is the server's, so it is built as `ci` builds it. They print each seed, and fail at the first difference.
+/// Runs the tests with the given seeds. They print each seed and fail at the first difference. The
+/// server dominates their run time, so they are built as `ci` builds them.
 pub(crate) fn run(arguments: &ExactnessArguments) -> ExitCode {
     let root = tree::root();
     if !arguments.cluster {

@@ -1,5 +1,6 @@
-//! `cargo xtask fixtures`: a file of every format version, as it was first written, stands in `tests/compat` for ever, and tests read it. This
-//! writes those of the current versions, where they are missing; what is there is never touched.
+//! `cargo xtask fixtures` writes any missing fixtures of the current format versions, and never
+//! touches existing ones. `tests/compat` permanently keeps a file of every format version as it was
+//! first written, and tests read them.
 
 use crate::Result;
 use crate::step::execute;
@@ -7,7 +8,7 @@ use crate::step::execute;
 /// The crates whose tests write fixtures when `HOLDFAST_WRITE_FIXTURES` is set.
 const CRATES: [&str; 3] = ["holdfast-format", "holdfast-ledger", "holdfast-postgres"];
 
-/// Writes what is missing.
+/// Writes the missing fixtures.
 pub(crate) fn run() -> Result<()> {
     let root = crate::tree::root();
     for name in CRATES {

@@ -1,4 +1,5 @@
-//! `cargo xtask ledger-fuzz`: random commands against the ledger, all invariants after every step, for as long as is asked for.
+//! `cargo xtask ledger-fuzz` runs random commands against the ledger for a given number of steps,
+//! and checks all invariants after each.
 
 use clap::Args;
 use std::path::Path;
@@ -7,42 +8,43 @@ use std::process::{Child, Command};
 use crate::step::LINTS;
 use crate::{Result, tree};
 
-/// How much is tried.
+/// The options of the ledger fuzzer.
 #[derive(Debug, Args)]
 pub(crate) struct LedgerFuzzArguments {
-    /// Steps, over all processes
+    /// The total number of steps across all processes
     #[arg(long, default_value_t = 1_000_000)]
     steps: u64,
     /// The first seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Processes at once
+    /// The number of parallel processes
     #[arg(long, default_value_t = 1)]
     jobs: u64,
 }
 
-/// What CI plays: about a minute on two cores.
+/// The number of steps in CI, which takes about a minute on two cores.
 const CI_STEPS: u64 = 1_500_000;
 
-/// How cargo comes to the test.
+/// The cargo arguments and environment for building the test.
 #[derive(Debug, Clone, Copy)]
 struct Build {
     arguments: &'static str,
     environment: &'static [(&'static str, &'static str)],
 }
 
-/// With its assertions, as fast as a release.
+/// An optimised build with assertions enabled.
 const FAST: Build = Build {
     arguments: "test --quiet --locked --profile sim --package holdfast-ledger --test ledger marathon",
     environment: &[],
 };
-/// As the gate has built it already, with everything else.
+/// The workspace build that CI has already made.
 const AS_BUILT: Build = Build {
     arguments: "test --quiet --locked --workspace --features holdfast-keys/pkcs11 --test ledger marathon",
     environment: &LINTS,
 };
 
-/// Seeds between those of two processes: more than any of them plays.
+/// The distance between the first seeds of two processes. It exceeds the number that any process
+/// uses.
 const APART: u64 = 1_000_000_000;
 
 fn command(root: &Path, build: Build) -> Command {
@@ -55,12 +57,12 @@ fn command(root: &Path, build: Build) -> Command {
     command
 }
 
-/// Builds the test for speed, and runs it in as many processes as are wanted.
+/// Builds the optimised test and runs it in the requested number of processes.
 pub(crate) fn run(arguments: &LedgerFuzzArguments) -> Result<()> {
     play(FAST, arguments)
 }
 
-/// What CI plays.
+/// Runs the fuzzer with the CI settings.
 pub(crate) fn run_for_ci(jobs: u64) -> Result<()> {
     let arguments = LedgerFuzzArguments {
         steps: CI_STEPS,
@@ -89,7 +91,7 @@ fn play(build: Build, arguments: &LedgerFuzzArguments) -> Result<()> {
             .spawn()?;
         running.push(child);
     }
-    // All are waited for, whatever became of the first.
+    // Wait for all processes, even if the first one failed.
     let ends: Vec<_> = running.iter_mut().map(Child::wait).collect();
     for end in ends {
         if !end?.success() {

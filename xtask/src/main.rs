@@ -1,4 +1,5 @@
-//! The project's own tool: `cargo xtask ci` is the whole gate, the other commands are its parts.
+//! The project's build tool. `cargo xtask ci` runs all checks, and the other commands run parts of
+//! them.
 
 mod ci;
 mod end_to_end;
@@ -17,7 +18,7 @@ mod week;
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 
-/// Tasks of the workspace.
+/// Development tasks for the workspace.
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Arguments {
@@ -27,29 +28,30 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Everything that must hold before a change is accepted, fast checks first
+    /// Run every check that a change must pass, fastest first
     Ci(ci::CiArguments),
-    /// Check the habits of the tree: dependency edges, file length, names, documents, licences
+    /// Check the project's conventions: dependency edges, file length, names, documents, licences
     Tidy(tidy::TidyArguments),
     /// Run the simulator with these arguments
     Sim(sim::SimArguments),
-    /// Compare backups of PostgreSQL with the truth under random workloads, for many seeds
+    /// Compare PostgreSQL backups with the original data under random workloads, for many seeds
     Exactness(exactness::ExactnessArguments),
-    /// A fleet through an hour of outages, failovers and lost machines, with every backup restored and compared
+    /// Run a fleet through an hour of outages, failovers and lost machines, and restore and compare
+    /// every backup
     Week(week::WeekArguments),
-    /// Replace the processes of the last release by today's, one after the other, while jobs run
+    /// Replace the last release's processes with the current build, one at a time, while jobs run
     Upgrade(upgrade::UpgradeArguments),
-    /// Random commands against the ledger, all invariants after every step
+    /// Run random commands against the ledger, and check all invariants after every step
     LedgerFuzz(ledger_fuzz::LedgerFuzzArguments),
-    /// Install the servers that tests start, where they are missing
+    /// Install any missing servers that the tests need
     Servers,
     /// Build the packages of a release: Debian package, archive, Python wheel, container image
     Package(package::PackageArguments),
-    /// Write the fixtures of the current format versions into tests/compat, where they are missing
+    /// Write any missing fixtures of the current format versions into tests/compat
     Fixtures,
 }
 
-/// How a task ends when it cannot.
+/// The result of a task.
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> ExitCode {

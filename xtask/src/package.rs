@@ -1,5 +1,6 @@
-//! `cargo xtask package`: everything that a release consists of, made from one build. What is installed lies in `packaging/`; each kind of
-//! package has a file here, and is made with the tools that its own world uses for it.
+//! `cargo xtask package` builds all release artefacts from one build. The files to install are in
+//! `packaging/`. Each kind of package has its own module and is built with its ecosystem's usual
+//! tools.
 
 mod archive;
 mod contents;
@@ -21,7 +22,7 @@ use std::process::Command;
 /// The version of the whole workspace.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What makes packages: what it is called, a program of it, and its Debian package.
+/// A packaging tool: its name, the path of one of its programs, and its Debian package.
 type Tool = (&'static str, &'static str, &'static str);
 
 const DEBHELPER: Tool = ("Debhelper", "/usr/bin/dh", "debhelper");
@@ -35,14 +36,14 @@ enum Kind {
     Archive,
     /// A Python wheel
     Wheel,
-    /// A container image, made from the Debian package
+    /// A container image, built from the Debian package
     Image,
 }
 
 impl Kind {
     const ALL: [Self; 4] = [Self::Debian, Self::Archive, Self::Wheel, Self::Image];
 
-    /// What makes it.
+    /// Returns the tools needed to build this kind.
     fn tools(self) -> &'static [Tool] {
         match self {
             Self::Debian => &[DEBHELPER],
@@ -57,37 +58,38 @@ impl Kind {
     }
 }
 
-/// What is packed.
+/// Selects the packages to build.
 #[derive(Debug, Args)]
 pub(crate) struct PackageArguments {
-    /// Only these; all if left out
+    /// The kinds to build; all by default
     #[arg(value_enum)]
     kinds: Vec<Kind>,
-    /// Pack this program, and build none
+    /// Package this program instead of building one
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Install each package in a fresh Debian system, and use, upgrade and remove it as docs/INSTALL.md says; for root
+    /// Install each package in a fresh Debian system, then use, upgrade and remove it as
+    /// docs/INSTALL.md describes; requires root
     #[arg(long, conflicts_with = "kinds")]
     test: bool,
 }
 
-/// A release in the making.
+/// A release that is being built.
 #[derive(Debug)]
 struct Release {
     /// The workspace's directory.
     root: PathBuf,
-    /// Where packages go.
+    /// The output directory for packages.
     directory: PathBuf,
-    /// The program, stripped.
+    /// The stripped program.
     program: PathBuf,
     /// The minor version of the oldest glibc that the program runs with: 34 for 2.34.
     glibc: u32,
-    /// What files in packages are dated to, in seconds since 1970.
+    /// The timestamp of files in packages, in seconds since 1970.
     date: String,
 }
 
 impl Release {
-    /// Takes a program, and begins with an empty directory.
+    /// Starts a release of `program` in an empty directory.
     fn new(directory: PathBuf, program: &Path) -> Result<Self> {
         if directory.exists() {
             fs::remove_dir_all(&directory)?;
@@ -115,12 +117,12 @@ impl Release {
         Ok(release)
     }
 
-    /// What packages are called, without their kind.
+    /// Returns the base name of the packages, without an extension.
     fn name() -> String {
         format!("holdfast-{VERSION}-linux-{ARCH}")
     }
 
-    /// A directory for what is only needed on the way.
+    /// Returns a directory for intermediate files.
     fn scratch(&self, name: &str) -> Result<PathBuf> {
         let scratch = self.work().join(name);
         fs::create_dir_all(&scratch)?;
@@ -131,12 +133,12 @@ impl Release {
         self.directory.join("work")
     }
 
-    /// A file of the workspace.
+    /// Returns the path of a file in the workspace.
     fn source(&self, path: &str) -> PathBuf {
         self.root.join(path)
     }
 
-    /// A tool that dates files as it is told.
+    /// Returns a command for a tool that takes its file timestamps from the release date.
     fn tool(&self, name: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(name);
         command.env("SOURCE_DATE_EPOCH", &self.date);
@@ -183,7 +185,7 @@ pub(crate) fn run(arguments: &PackageArguments) -> Result<()> {
     Ok(())
 }
 
-/// What the gate does in seconds: the program that it has built anyway is packed, unpacked and run.
+/// Runs the quick CI check, which packages, unpacks and runs the program that CI has already built.
 pub(crate) fn run_for_ci() -> Result<()> {
     let program = tree::target_directory().join("debug/holdfast");
     let release = Release::new(tree::target_directory().join("package-of-ci"), &program)?;
@@ -194,7 +196,7 @@ pub(crate) fn run_for_ci() -> Result<()> {
     Ok(())
 }
 
-/// Writes `SHA256SUMS`, and shows what was made.
+/// Writes `SHA256SUMS` and lists the packages.
 fn list(directory: &Path) -> Result<()> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -214,7 +216,7 @@ fn list(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The only file of a release with this ending.
+/// Returns the only file of a release with this suffix.
 fn only(directory: &Path, ending: &str) -> Result<PathBuf> {
     let mut files = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
     files
@@ -222,14 +224,14 @@ fn only(directory: &Path, ending: &str) -> Result<PathBuf> {
         .ok_or_else(|| format!("there is no *{ending} in {}", directory.display()).into())
 }
 
-/// Copies a file to where there may be no directory yet.
+/// Copies a file, creating the destination directory if necessary.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     make_parent(to)?;
     fs::copy(from, to).map_err(|error| format!("cannot copy {}: {error}", from.display()))?;
     Ok(())
 }
 
-/// Copies the files of a directory, and nothing below it.
+/// Copies the files of a directory, without its subdirectories.
 fn copy_all(from: &Path, to: &Path) -> Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
@@ -240,7 +242,7 @@ fn copy_all(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes a file to where there may be no directory yet.
+/// Writes a file, creating its directory if necessary.
 fn write(path: &Path, text: &str) -> Result<()> {
     make_parent(path)?;
     fs::write(path, text)?;
@@ -252,7 +254,7 @@ fn make_parent(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command, with its output passed on.
+/// Runs a command and passes its output through.
 pub(crate) fn run_command(command: &mut Command) -> Result<()> {
     let line = line(command);
     println!("$ {line}");
@@ -266,7 +268,7 @@ pub(crate) fn run_command(command: &mut Command) -> Result<()> {
     }
 }
 
-/// What a command prints.
+/// Runs a command and returns its output.
 fn output(command: &mut Command) -> Result<String> {
     let line = line(command);
     let output = command

@@ -1,12 +1,13 @@
-//! Servers that the tests start themselves: PostgreSQL from Debian's packages, object stores from package registries, pinned. (Other versions of
-//! PostgreSQL are fetched by the tests, `sources/postgres/testing/`, which need no rights for that.)
+//! Installs the servers that the tests start: PostgreSQL from Debian's packages, and pinned object
+//! stores from package registries. The tests fetch other PostgreSQL versions themselves
+//! (`sources/postgres/testing/`), which needs no privileges.
 
 use crate::Result;
 use crate::step::{execute, succeeds};
 use std::fs;
 use std::path::Path;
 
-/// What is needed: what it is called, a program of it, and its package.
+/// The required software: name, the path of one of its files, and Debian package.
 const NEEDED: [(&str, &str, &str); 9] = [
     // The server of most PostgreSQL tests, with `psql` and `pgbench`.
     (
@@ -15,11 +16,11 @@ const NEEDED: [(&str, &str, &str); 9] = [
         "postgresql-15",
     ),
     ("PgBouncer", "/usr/sbin/pgbouncer", "pgbouncer"),
-    // A PKCS#11 token in software.
+    // A software PKCS#11 token.
     ("SoftHSM2", "/usr/bin/softhsm2-util", "softhsm2"),
-    // Where the key management services are installed from PyPI (`keys/testing/`).
+    // For installing the key management services from PyPI (`keys/testing/`).
     ("Python's venv", "/usr/share/python-wheels", "python3-venv"),
-    // A program of the SQL tests, which is compiled as it is run.
+    // For a program of the SQL tests, which is compiled when it runs.
     (
         "Java's compiler",
         "/usr/bin/javac",
@@ -48,15 +49,15 @@ const NEEDED: [(&str, &str, &str); 9] = [
     ),
 ];
 
-/// Where object stores are installed; `collection/testing/` looks for them there.
+/// The installation directory of the object stores, where `collection/testing/` looks for them.
 const SERVERS: &str = "target/servers";
-/// What pins them, and where it is.
+/// The directory of the files that pin their versions.
 const PINS: &str = "xtask/servers";
 
-/// Installs what is missing, or says what to install.
+/// Installs missing software, or reports what to install.
 ///
 /// # Errors
-/// It is missing, and this user may not install it, or the system has no such package.
+/// If something is missing and this user may not install it, or the system has no such package.
 pub(crate) fn install(root: &Path) -> Result<()> {
     for (name, program, package) in NEEDED {
         install_one(root, name, program, package)?;
@@ -65,7 +66,7 @@ pub(crate) fn install(root: &Path) -> Result<()> {
     install_azurite(root)
 }
 
-/// Installs a Debian package if a program of it is missing.
+/// Installs a Debian package if `program` is missing.
 pub(crate) fn install_one(root: &Path, name: &str, program: &str, package: &str) -> Result<()> {
     if Path::new(program).exists() {
         println!("{program} is there");
@@ -75,7 +76,7 @@ pub(crate) fn install_one(root: &Path, name: &str, program: &str, package: &str)
     if !succeeds(root, "apt-get --version") {
         return Err(format!("{needed}, or put its programs where Debian has them").into());
     }
-    // Without a password: nobody may be there to type it.
+    // Never prompt for a password, because the run may be unattended.
     let privileged = match succeeds(root, "test -w /var/lib/dpkg") {
         true => "",
         false if succeeds(root, "sudo -n true") => "sudo -n ",
@@ -89,7 +90,7 @@ pub(crate) fn install_one(root: &Path, name: &str, program: &str, package: &str)
     .map_err(|error| format!("{needed}: {error}").into())
 }
 
-/// Whether something was installed from these very pins.
+/// Returns whether `what` was installed from the current pin file.
 fn is_current(root: &Path, what: &str, pin: &str) -> Result<bool> {
     let wanted = fs::read(root.join(PINS).join(pin))?;
     let found = fs::read(root.join(SERVERS).join(what).join("pinned"));
@@ -105,7 +106,7 @@ fn make_current(root: &Path, what: &str, pin: &str) -> Result<()> {
     Ok(())
 }
 
-/// An empty place for something.
+/// Creates an empty installation directory.
 fn clear(root: &Path, what: &str) -> Result<()> {
     let directory = root.join(SERVERS).join(what);
     if directory.exists() {
@@ -115,7 +116,7 @@ fn clear(root: &Path, what: &str) -> Result<()> {
     Ok(())
 }
 
-/// SeaweedFS, for S3.
+/// Installs SeaweedFS, for S3.
 fn install_seaweed(root: &Path) -> Result<()> {
     const PIN: &str = "requirements.txt";
     if is_current(root, "seaweed", PIN)? {
@@ -125,7 +126,7 @@ fn install_seaweed(root: &Path) -> Result<()> {
     clear(root, "seaweed")?;
     let python = match succeeds(root, "python3 -m pip --version") {
         true => "python3",
-        // Debian has the one without the other.
+        // Debian may have venv without pip.
         false => {
             let made = execute(root, &format!("python3 -m venv {SERVERS}/python"));
             made.map_err(|error| format!("SeaweedFS needs python3 with pip or venv: {error}"))?;
@@ -142,7 +143,7 @@ fn install_seaweed(root: &Path) -> Result<()> {
     make_current(root, "seaweed", PIN)
 }
 
-/// Azurite, for Azure Blob Storage.
+/// Installs Azurite, for Azure Blob Storage.
 fn install_azurite(root: &Path) -> Result<()> {
     const PIN: &str = "azurite/package-lock.json";
     if is_current(root, "azurite", PIN)? {

@@ -1,4 +1,4 @@
-//! `cargo xtask sim …`: the simulator, built for speed.
+//! `cargo xtask sim …` runs an optimised build of the simulator.
 
 use clap::Args;
 use std::process::{Command, ExitCode};
@@ -8,12 +8,12 @@ use crate::tree;
 /// Arguments of the simulator.
 #[derive(Debug, Args)]
 pub(crate) struct SimArguments {
-    /// Passed to `holdfast-sim` as they are: `run --seed 42`, `meta --seed 42`
+    /// Passed to `holdfast-sim` unchanged: `run --seed 42`, `meta --seed 42`
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
 
-/// Runs the simulator in the profile that is made for it; its exit code is passed on.
+/// Runs the simulator in its own profile, and returns its exit code.
 pub(crate) fn run(arguments: &SimArguments) -> ExitCode {
     let status = Command::new(env!("CARGO"))
         .args([

@@ -1,11 +1,11 @@
-//! One command of the gate, with its time.
+//! Runs and times the steps of CI.
 
 use crate::{Result, tree};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Runs commands one after the other, stops at the first that fails, and knows how long each took.
+/// Runs commands in sequence, stops at the first failure, and records each duration.
 #[derive(Debug, Default)]
 pub(crate) struct Steps {
     done: Vec<(String, Duration)>,
@@ -26,7 +26,7 @@ impl Steps {
         self.run(name, || execute(root, line))
     }
 
-    /// The table of times.
+    /// Returns the table of durations.
     pub(crate) fn table(&self) -> String {
         let width = self
             .done
@@ -44,24 +44,26 @@ impl Steps {
     }
 }
 
-/// What the property tests draw their cases from in the gate, whose result must depend on the commit and on nothing else. Without it, each run of
-/// `cargo nextest run` draws new ones.
+/// The seed of the property tests in CI, whose result must depend only on the commit. Without it,
+/// each `cargo nextest run` generates new cases.
 const PROPERTY_SEED: &str = "1";
 
-/// What cargo compiles for the gate is compiled by clippy's driver, which does what rustc does and lints on the way. `cargo clippy` would check the whole
-/// workspace and every dependency once more before they are built: a third of the building. The arguments are written as `cargo clippy` hands them over.
+/// The environment that makes CI compile with clippy's driver, which lints while it compiles. A
+/// separate `cargo clippy` would check the workspace and every dependency again, which takes a
+/// third of the build time. The arguments are in the format that `cargo clippy` passes.
 pub(crate) const LINTS: [(&str, &str); 2] = [
     ("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"),
     ("CLIPPY_ARGS", "-Dwarnings__CLIPPY_HACKERY__"),
 ];
 
-/// Runs a command line in the root of the workspace, with its output passed on.
+/// Runs a command line in the workspace root, and passes its output through.
 pub(crate) fn execute(root: &Path, line: &str) -> Result<()> {
     let (program, arguments) = line.split_once(' ').unwrap_or((line, ""));
     execute_program(root, Path::new(program), arguments)
 }
 
-/// Runs a program of ours as the gate has built it, in the root of the workspace; its arguments are split at spaces.
+/// Runs one of our programs from the CI build in the workspace root. `arguments` is split at
+/// spaces.
 pub(crate) fn execute_built(root: &Path, name: &str, arguments: &str) -> Result<()> {
     let program = tree::target_directory().join("debug").join(name);
     execute_program(root, &program, arguments)
@@ -87,7 +89,7 @@ fn execute_program(root: &Path, program: &Path, arguments: &str) -> Result<()> {
     }
 }
 
-/// Whether a command can be run and succeeds, quietly.
+/// Runs a command silently, and returns whether it succeeded.
 pub(crate) fn succeeds(root: &Path, line: &str) -> bool {
     let mut words = line.split_whitespace();
     words.next().is_some_and(|program| {

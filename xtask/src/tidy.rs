@@ -1,4 +1,5 @@
-//! `cargo xtask tidy`: the habits of the tree, one file a rule. A rule looks at the tree and names what it finds.
+//! `cargo xtask tidy` checks the project's conventions. Each rule has its own file, inspects the
+//! tree and reports findings.
 
 mod commands;
 mod crates;
@@ -20,22 +21,24 @@ use crate::tree::Tree;
 use clap::Args;
 use std::fmt;
 
-/// What tidy looks at.
+/// Selects the rules to run.
 #[derive(Debug, Args, Default)]
 pub(crate) struct TidyArguments {
-    /// Run only the rule of this name
+    /// Run only the named rule
     #[arg(long, value_name = "RULE")]
     only: Option<String>,
-    /// Fail if `target/debug/holdfast` is not there to check the documents' commands against
+    /// Fail if `target/debug/holdfast`, which is needed to check the documents' commands, is
+    /// missing
     #[arg(long)]
     require_binaries: bool,
-    /// Leave the documents' commands alone: binaries that are there may be older than the documents
+    /// Skip checking the documents' commands, because existing binaries may be older than the
+    /// documents
     #[arg(long, conflicts_with = "require_binaries")]
     without_commands: bool,
 }
 
 impl TidyArguments {
-    /// Only the check of the documents' commands, with the binaries required.
+    /// Selects only the check of the documents' commands, and requires the binaries.
     pub(crate) fn commands_only() -> Self {
         Self {
             only: Some("commands".to_owned()),
@@ -44,7 +47,7 @@ impl TidyArguments {
         }
     }
 
-    /// Everything that can be checked before anything is built.
+    /// Selects every rule that can run before a build.
     pub(crate) fn before_building() -> Self {
         Self {
             without_commands: true,
@@ -53,19 +56,19 @@ impl TidyArguments {
     }
 }
 
-/// Something that a rule found.
+/// A rule violation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Finding {
-    /// The file, or the crate.
+    /// The file or crate.
     pub(crate) place: String,
-    /// The line, if it is in one.
+    /// The line number, if any.
     pub(crate) line: Option<usize>,
     /// What is wrong, and what to do.
     pub(crate) message: String,
 }
 
 impl Finding {
-    /// Something in a file as a whole.
+    /// Creates a finding for a whole file.
     pub(crate) fn file(place: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             place: place.into(),
@@ -74,7 +77,7 @@ impl Finding {
         }
     }
 
-    /// Something in a line.
+    /// Creates a finding for a line.
     pub(crate) fn line(place: impl Into<String>, line: usize, message: impl Into<String>) -> Self {
         Self {
             line: Some(line),
@@ -110,7 +113,7 @@ const RULES: [(&str, Rule); 13] = [
     ("vocabulary", vocabulary::check),
 ];
 
-/// Runs the rules; an error if any of them found something.
+/// Runs the rules, and fails if there are any findings.
 pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     let tree = Tree::read()?;
     let wanted = |name: &str| arguments.only.as_deref().is_none_or(|only| only == name);

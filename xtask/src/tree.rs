@@ -9,19 +9,20 @@ use std::sync::LazyLock;
 /// A text file of the tree.
 #[derive(Debug, Clone)]
 pub(crate) struct TextFile {
-    /// Relative to the root, with `/`.
+    /// The path relative to the root, with `/` as the separator.
     pub(crate) path: String,
-    /// What it says.
+    /// The file's contents.
     pub(crate) text: String,
 }
 
 impl TextFile {
-    /// Whether it is Rust source.
+    /// Returns whether this is Rust source.
     pub(crate) fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
     }
 
-    /// Its lines before the first `#[cfg(test)]` that is followed by a module: the product part of a Rust file.
+    /// Returns the non-test lines of a Rust file: those before the first `#[cfg(test)]` that is
+    /// followed by a module.
     pub(crate) fn product_lines(&self) -> impl Iterator<Item = (usize, &str)> {
         let lines: Vec<&str> = self.text.lines().collect();
         let end = lines
@@ -43,14 +44,14 @@ impl TextFile {
     }
 }
 
-/// Everything that the rules look at.
+/// The input of all rules.
 #[derive(Debug)]
 pub(crate) struct Tree {
     /// The workspace's directory.
     pub(crate) root: PathBuf,
     /// Every text file, sorted by path.
     pub(crate) files: Vec<TextFile>,
-    /// What cargo knows.
+    /// Cargo's workspace metadata.
     pub(crate) metadata: Metadata,
 }
 
@@ -74,7 +75,7 @@ impl Tree {
         })
     }
 
-    /// Whether there is a file or directory of this path.
+    /// Returns whether a file or directory exists at this path.
     pub(crate) fn exists(&self, path: &str) -> bool {
         self.root.join(path).exists()
     }
@@ -87,15 +88,16 @@ pub(crate) fn root() -> PathBuf {
     own.parent().map_or_else(|| own.clone(), Path::to_path_buf)
 }
 
-/// Where cargo puts what it builds: what `CARGO_TARGET_DIR` says, as seen from where this process was started, or a configuration file, or `target`.
-/// Commands that run elsewhere are given it in that variable.
+/// Returns cargo's target directory. It comes from `CARGO_TARGET_DIR`, relative to this process's
+/// starting directory, or else from a configuration file, or else is `target`. Commands that run in
+/// other directories receive it in that variable.
 pub(crate) fn target_directory() -> &'static Path {
     static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
         let metadata = MetadataCommand::new()
             .manifest_path(root().join("Cargo.toml"))
             .no_deps()
             .exec();
-        // If cargo cannot tell, it cannot build either, and says why.
+        // If cargo fails here, the build will fail too and report the reason.
         metadata.map_or_else(
             |_| root().join("target"),
             |metadata| metadata.target_directory.into_std_path_buf(),
@@ -110,7 +112,7 @@ fn collect(root: &Path, directory: &Path, files: &mut Vec<TextFile>) -> Result<(
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if path.is_dir() {
             let hidden = name.starts_with('.') && name != ".ci" && name != ".cargo";
-            // Cargo marks its directories so, whatever their names are.
+            // Cargo marks its directories with this file, whatever their names.
             let built = name == "target" || path.join("CACHEDIR.TAG").exists();
             if !hidden && !built {
                 collect(root, &path, files)?;

@@ -1,4 +1,5 @@
-//! `cargo xtask upgrade`: a cluster of the last release becomes one of today, while jobs run. The gate plays the same test with today's binary alone.
+//! `cargo xtask upgrade` upgrades a cluster from the last release to the current build while jobs
+//! run. CI runs the same test with only the current binary.
 
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -11,22 +12,23 @@ use crate::{Result, end_to_end, tree};
 /// The commit of the last release.
 const RELEASED: &str = "312a2e43981dd02cef01fb171495a829dbbb2f80";
 
-/// From where to upgrade.
+/// Selects the version to upgrade from.
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeArguments {
-    /// The commit that the cluster starts with, in the place of the last release; building it takes about ten minutes the first time
+    /// The commit to start the cluster with, instead of the last release; its first build takes
+    /// about ten minutes
     #[arg(long, value_name = "COMMIT", default_value = RELEASED)]
     from: String,
 }
 
-/// Builds the release, and upgrades it.
+/// Builds the release and tests the upgrade from it.
 pub(crate) fn run(arguments: &UpgradeArguments) -> Result<()> {
     let binary = build(&tree::root(), &arguments.from)?;
     let binary = binary.display().to_string();
     end_to_end::run("upgrade", &[("HOLDFAST_RELEASED_BIN", binary)])
 }
 
-/// Builds a commit in a worktree of its own; gives its binary.
+/// Builds a commit in its own worktree, and returns the binary.
 fn build(root: &Path, commit: &str) -> Result<PathBuf> {
     if !succeeds(root, &format!("git cat-file -e {commit}^{{commit}}")) {
         return Err(format!(
@@ -41,7 +43,7 @@ fn build(root: &Path, commit: &str) -> Result<PathBuf> {
         checkout.args(["checkout", "--quiet", "--detach", commit]);
         checkout.current_dir(&source);
     } else {
-        // By force: it may have been removed without git's knowledge.
+        // Use force, because the worktree may have been removed without git's knowledge.
         checkout.args(["worktree", "add", "--force", "--detach"]);
         checkout.arg(&source).arg(commit).current_dir(root);
     }

@@ -1,22 +1,23 @@
-//! `cargo xtask week`: what a fleet meets in a week, in an hour. The gate plays the same test with a few events.
+//! `cargo xtask week` compresses a week of fleet incidents into an hour. CI runs the same test with
+//! a few events.
 
 use clap::Args;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::{Result, end_to_end};
 
-/// How much happens.
+/// The options of the week test.
 #[derive(Debug, Args)]
 pub(crate) struct WeekArguments {
-    /// For how many minutes something happens; the start, and the restores at the end, take some more
+    /// How many minutes to run events for; the startup and the final restores take extra time
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     minutes: u64,
-    /// What happens follows from it; another one each time if left out
+    /// The seed that determines the events; a new one each time by default
     #[arg(long)]
     seed: Option<u64>,
 }
 
-/// Plays it; the test tells what happens.
+/// Runs the test, which prints each event.
 pub(crate) fn run(arguments: &WeekArguments) -> Result<()> {
     let minutes = arguments.minutes;
     let seed = match arguments.seed {

@@ -1,4 +1,4 @@
-//! Arguments of commands about what collections hold.
+//! Arguments of the commands that work on the contents of collections.
 
 use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{AsOf, Locality};
@@ -6,22 +6,22 @@ use holdfast_types::{AsOf, Locality};
 use super::help::CLUSTER;
 use super::{CollectionArg, KeyArgs, times};
 
-/// What is verified.
+/// Arguments of `verify`.
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
     /// The collection: a directory, or a URI
     #[arg(value_name = "COLLECTION", num_args = 0..=2, value_hint = ValueHint::AnyPath)]
     pub(crate) words: Vec<String>,
-    /// The collection; repeated, all its stores, that of the default part first
+    /// The collection; repeat to list all its stores, the default store first
     #[arg(long, value_name = "COLLECTION", required_unless_present = "words", value_hint = ValueHint::AnyPath)]
     pub(crate) from: Vec<CollectionArg>,
-    /// Which chain: LATEST, or a subdirectory as listed by `backups list`
+    /// The chain: LATEST, or a subdirectory as listed by `backups list`
     #[arg(long, default_value = "LATEST")]
     pub(crate) subdir: String,
     /// Only the layer that ends at this time, as shown by `backups show`
     #[arg(long, value_name = "TIME", value_parser = times::as_of)]
     pub(crate) layer_end: Option<AsOf>,
-    /// Only whether every object is there with its length: nothing is read
+    /// Only check that every object exists and has the right length, without reading it
     #[arg(long)]
     pub(crate) check_files: bool,
     /// Verify in this process, without a cluster
@@ -29,10 +29,10 @@ pub(crate) struct VerifyArgs {
     pub(crate) local: bool,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
-    /// Only workers in this locality take part
+    /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY", conflicts_with = "local", help_heading = CLUSTER)]
     pub(crate) execution_locality: Option<Locality>,
-    /// The same key never makes two jobs
+    /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY", conflicts_with = "local", help_heading = CLUSTER)]
     pub(crate) request_key: Option<String>,
     /// Return as soon as the job is accepted
@@ -40,7 +40,7 @@ pub(crate) struct VerifyArgs {
     pub(crate) detach: bool,
 }
 
-/// Which chains expire: those that every given rule lets go.
+/// Arguments of `backups expire`. A chain expires only if all given rules allow it.
 #[derive(Debug, Args)]
 pub(crate) struct ExpireArgs {
     /// The collection: a directory, or a URI
@@ -49,16 +49,17 @@ pub(crate) struct ExpireArgs {
     /// Another store of the collection; may be repeated
     #[arg(long, value_name = "URI")]
     pub(crate) also: Vec<CollectionArg>,
-    /// Chains that end before this: an age (30d, 2w, 12h) or a time. What could be restored since then stays restorable
+    /// Expire chains that end before this age (30d, 2w, 12h) or time. Every later restore point is
+    /// kept
     #[arg(long, value_name = "AGE", required_unless_present = "keep_fulls", value_parser = times::older_than)]
     pub(crate) older_than: Option<String>,
-    /// Chains with at least so many newer fulls of the same
+    /// Expire chains that have at least this many newer fulls of the same data
     #[arg(long, alias = "keep-last", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep_fulls: Option<u32>,
-    /// Only show what would be removed, and why the others stay
+    /// Only show which chains would be removed, and why the others are kept
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Remove them in this process, without a cluster
+    /// Remove the chains in this process, without a cluster
     #[arg(long, conflicts_with_all = ["detach", "request_key"])]
     pub(crate) local: bool,
     #[command(flatten)]
@@ -71,35 +72,36 @@ pub(crate) struct ExpireArgs {
     pub(crate) detach: bool,
 }
 
-/// Which chain is compacted.
+/// Arguments of `backups compact`.
 #[derive(Debug, Args)]
 pub(crate) struct CompactArgs {
-    /// All stores of the collection, that of the default part first
+    /// All stores of the collection, the default store first
     #[arg(required = true, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
     pub(crate) collections: Vec<CollectionArg>,
-    /// Which chain: LATEST, or a subdirectory as listed
+    /// The chain: LATEST, or a subdirectory as listed
     #[arg(long, default_value = "LATEST")]
     pub(crate) subdir: String,
-    /// Only workers in this locality take part
+    /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY")]
     pub(crate) execution_locality: Option<Locality>,
     /// Return as soon as the job is accepted
     #[arg(long)]
     pub(crate) detach: bool,
-    /// The same key never makes two jobs
+    /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY")]
     pub(crate) request_key: Option<String>,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
 }
 
-/// Which collection is listed, and how.
+/// Arguments of `backups list`.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// The collection: a directory, or a URI; if left out, the one that the schedules of the cluster write to
+    /// The collection: a directory or a URI. Default: the one that the cluster's schedules write to
     #[arg(value_hint = ValueHint::AnyPath)]
     pub(crate) collection: Option<CollectionArg>,
-    /// Each backup of each chain with its id, which `restore` and `backups show` take in the place of a subdirectory
+    /// List every backup of each chain with its id; `restore` and `backups show` accept an id
+    /// instead of a subdirectory
     #[arg(long)]
     pub(crate) ids: bool,
     /// Read the collection in this process, without a cluster
@@ -107,32 +109,33 @@ pub(crate) struct ListArgs {
     pub(crate) local: bool,
 }
 
-/// A question about a collection; the collection alone asks for the list.
+/// Arguments of `backups`. A collection without a subcommand means `list`.
 #[derive(Debug, Args)]
 pub(crate) struct BackupsArgs {
     #[command(subcommand)]
     pub(crate) command: Option<BackupsCommand>,
-    /// List what this collection holds
+    /// List the backups in this collection
     #[arg(value_hint = ValueHint::AnyPath)]
     pub(crate) collection: Option<CollectionArg>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupsCommand {
-    /// The chains of a collection, newest first
+    /// List the chains of a collection, newest first
     #[command(alias = "ls")]
     List(ListArgs),
-    /// Merge the incrementals of a chain into one more layer, so that a restore reads fewer; nothing is removed
+    /// Merge the incrementals of a chain into one additional layer, so that a restore reads fewer
+    /// layers; nothing is removed
     Compact(Box<CompactArgs>),
-    /// Remove the chains that have expired: whole chains only, and never the newest of anything that can be restored
+    /// Remove expired chains: only whole chains, and never the newest restorable backup of any data
     #[command(alias = "forget")]
     Expire(ExpireArgs),
-    /// Which bytes of a chain lie in which store; fails if any lies where it should not
+    /// Show which bytes of a chain are in which store; fails if any are in the wrong store
     Residency {
-        /// All stores of the collection, that of the default part first
+        /// All stores of the collection, the default store first
         #[arg(required = true, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
         collections: Vec<CollectionArg>,
-        /// Which chain: LATEST, or a subdirectory as listed
+        /// The chain: LATEST, or a subdirectory as listed
         #[arg(long, default_value = "LATEST")]
         subdir: String,
         /// Read the stores in this process, without a cluster
@@ -141,12 +144,13 @@ pub(crate) enum BackupsCommand {
         #[command(flatten)]
         keys: Box<KeyArgs>,
     },
-    /// The layers of a chain, their tables, and what can be restored
+    /// Show the layers of a chain, their tables, and what can be restored
     Show {
-        /// The collection: a directory, or a URI; if left out, the one that the schedules of the cluster write to
+        /// The collection: a directory or a URI. Default: the one that the cluster's schedules
+        /// write to
         #[arg(value_hint = ValueHint::AnyPath)]
         collection: Option<CollectionArg>,
-        /// Which chain: LATEST, a subdirectory, or the id of a backup, as listed
+        /// The chain: LATEST, a subdirectory, or a backup id, as listed
         #[arg(default_value = "LATEST")]
         subdir: String,
         /// Also compare every object's length with the store

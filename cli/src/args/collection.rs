@@ -8,13 +8,14 @@ use std::path::Path;
 
 use crate::server_address::is_server_address;
 
-/// What can be written for a collection.
+/// The hint that lists the accepted forms of a collection.
 const FORMS: &str = "write a directory, /backups/shop or ./shop, or a URI, file:///backups/shop or s3://BUCKET/PATH";
 
-/// Paths that hold no slash and can mean nothing else.
+/// Words without a slash that can only be paths.
 const DIRECTORIES: [&str; 3] = [".", "..", "~"];
 
-/// A collection as it was typed: a URI, or the path of a directory. It may hold credentials, so it is not shown.
+/// A collection as the user typed it: a URI or a directory path. It may contain credentials, so it
+/// is never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct CollectionArg(String);
 
@@ -31,17 +32,17 @@ impl fmt::Debug for CollectionArg {
 }
 
 impl CollectionArg {
-    /// Whether it is a path, and no URI.
+    /// Returns whether this is a path rather than a URI.
     pub(crate) fn is_path(&self) -> bool {
         !is_uri(&self.0)
     }
 
-    /// Whether it leads through an external connection, which only a cluster knows.
+    /// Returns whether this refers to an external connection, which only a cluster can resolve.
     pub(crate) fn is_external(&self) -> bool {
         self.0.trim_start().starts_with("external:")
     }
 
-    /// Its URI. A path is one of this machine.
+    /// Returns the URI. A path is resolved on this machine.
     pub(crate) fn uri(&self) -> Result<String, Fault> {
         if is_server_address(&self.0) {
             return Err(invalid(
@@ -59,7 +60,8 @@ impl CollectionArg {
             .map_err(|fault| fault.hint(FORMS))
     }
 
-    /// Its URI, for a cluster. A single word could be meant as the name of a connection: it is a directory if there is one here.
+    /// Returns the URI to send to a cluster. A single word might be meant as a connection name, so
+    /// it is accepted only if such a directory exists here.
     pub(crate) fn uri_for_cluster(&self) -> Result<String, Fault> {
         let word = self.0.as_str();
         let is_word = self.is_path() && !word.contains('/') && !DIRECTORIES.contains(&word);
@@ -77,28 +79,28 @@ fn invalid(message: &str) -> Fault {
     Fault::new(ErrorCode::InvalidArgument, message).hint(FORMS)
 }
 
-/// Whether a word can only mean a collection: a URI, or a path with a slash.
+/// Returns whether a word can only be a collection: a URI, or a path with a slash.
 pub(super) fn is_collection(word: &str) -> bool {
     let is_path = || word.contains('/') || DIRECTORIES.contains(&word);
     !is_server_address(word) && (is_uri(word) || is_path())
 }
 
-/// Whether a text begins with a scheme.
+/// Returns whether `text` begins with a URI scheme.
 fn is_uri(text: &str) -> bool {
     let scheme = text.trim_start().split_once(':');
     let scheme = scheme.map_or("", |(scheme, _)| scheme);
-    // A single letter is a drive.
+    // A single letter is a drive letter.
     scheme.len() > 1
         && scheme.starts_with(|c: char| c.is_ascii_alphabetic())
         && (scheme.chars()).all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
 }
 
-/// The absolute path of what was typed.
+/// Converts a typed path to an absolute path.
 fn absolute(typed: &str) -> Result<String, Fault> {
     if typed.starts_with('/') {
         return Ok(joined("", typed));
     }
-    // Shells leave it alone in quotes, and in --into=~/x.
+    // Shells do not expand ~ in quotes or in --into=~/x.
     if let Some(rest) = typed.strip_prefix('~')
         && (rest.is_empty() || rest.starts_with('/'))
     {
@@ -115,7 +117,7 @@ fn absolute(typed: &str) -> Result<String, Fault> {
     Ok(joined(directory, typed))
 }
 
-/// A path below a directory, without `.` and `..`.
+/// Joins `path` to `directory`, and resolves `.` and `..`.
 fn joined(directory: &str, path: &str) -> String {
     let mut parts = Vec::new();
     for part in directory.split('/').chain(path.split('/')) {

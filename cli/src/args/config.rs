@@ -1,15 +1,15 @@
-//! Arguments about configuration files.
+//! Arguments of the `config` commands.
 
 use clap::{Subcommand, ValueHint};
 
-/// Where packages put the configuration file.
+/// The path at which packages install the configuration file.
 const USUAL_FILE: &str = "/etc/holdfast/holdfast.toml";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Read a file as `start --config` does, and name everything that is wrong in it; nothing is started
+    /// Read a file as `start --config` does, and report all errors in it without starting anything
     Check {
-        /// The file
+        /// The configuration file
         #[arg(default_value = USUAL_FILE, value_hint = ValueHint::FilePath)]
         file: String,
     },

@@ -1,4 +1,4 @@
-//! Arguments about external connections.
+//! Arguments of the commands for external connections.
 
 use clap::{Args, Subcommand, ValueHint};
 
@@ -6,27 +6,27 @@ use super::CollectionArg;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConnectionCommand {
-    /// Keep a URI, with its secrets, under a name that stands for it: external://NAME/path
+    /// Store a URI and its secrets under a name, for use as external://NAME/path
     #[command(alias = "add")]
     Create(ConnectionArgs),
-    /// Change the URI: its secrets at any time, where it leads to while no job uses it
+    /// Change the URI. Secrets can change at any time, the destination only while no job uses it
     #[command(alias = "update")]
     Alter(ConnectionArgs),
-    /// Forget a connection; what it leads to stays
+    /// Remove a connection; the data in its store is kept
     #[command(aliases = ["rm", "remove", "delete"])]
     Drop {
-        /// Its name
+        /// The connection's name
         name: String,
     },
-    /// All connections, without their secrets
+    /// List all connections, without their secrets
     #[command(alias = "ls")]
     List,
-    /// One connection, or all, without their secrets
+    /// Show one connection or all, without their secrets
     Show {
-        /// Its name
+        /// The connection's name
         name: Option<String>,
     },
-    /// Have every worker write, read back and remove something there
+    /// Have every worker write, read back and remove test data in the store
     Check {
         /// The connection, or a URI
         connection: String,
@@ -36,18 +36,19 @@ pub(crate) enum ConnectionCommand {
     },
 }
 
-/// A connection, and what it stands for.
+/// A connection's name and URI.
 #[derive(Debug, Args)]
 pub(crate) struct ConnectionArgs {
-    /// Its name
+    /// The connection's name
     pub(crate) name: String,
-    /// The URI of a store, with all parameters, or a directory; others on this machine can see what stands here
+    /// The URI of a store, with all parameters, or a directory; other users of this machine can see
+    /// this argument
     #[arg(value_name = "URI", conflicts_with_all = ["uri", "uri_file"], value_hint = ValueHint::AnyPath)]
     pub(crate) store: Option<CollectionArg>,
-    /// The same
+    /// The URI or directory, given as an option
     #[arg(long = "as", value_name = "URI", required_unless_present_any = ["store", "uri_file"])]
     pub(crate) uri: Option<CollectionArg>,
-    /// A file that holds the URI
+    /// A file that contains the URI
     #[arg(long, value_name = "FILE", conflicts_with = "uri", value_hint = ValueHint::FilePath)]
     pub(crate) uri_file: Option<String>,
 }

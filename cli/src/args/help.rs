@@ -1,4 +1,4 @@
-//! What `--help` says besides the definitions: commands in groups, headings of options, examples.
+//! Additional `--help` text: command groups, option headings and examples.
 
 use clap::{Command, CommandFactory};
 
@@ -11,7 +11,8 @@ pub(super) const ENCRYPTION: &str = "Encryption";
 pub(super) const HERE: &str = "Without a cluster";
 pub(super) const CLUSTER: &str = "With a cluster";
 
-/// The commands by who needs them. No blank lines: one screen shows all of them.
+/// The commands, grouped by audience. The groups have no blank lines between them, so that all fit
+/// on one screen.
 const GROUPS: [(&str, &[&str]); 3] = [
     (
         "Commands",
@@ -189,14 +190,14 @@ Examples:
   holdfast audit --by ann --action SubmitRestore
   holdfast audit --result denied --limit 1000 --json";
 
-/// The command line as it is typed.
+/// Returns the command line definition, with the custom help template.
 pub(crate) fn command() -> Command {
     let command = Cli::command();
     let template = template(&command);
     command.help_template(template)
 }
 
-/// The help of the whole program.
+/// Builds the template of the top-level help.
 fn template(command: &Command) -> String {
     let mut text = "{about}\n\n{usage-heading} {usage}\n\n".to_owned();
     for (heading, names) in GROUPS {
@@ -231,7 +232,7 @@ mod tests {
         }
     }
 
-    /// Examples are typed as they are shown.
+    /// Every example must parse exactly as shown.
     #[test]
     fn every_example_is_understood() {
         let texts = [

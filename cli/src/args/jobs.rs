@@ -1,4 +1,4 @@
-//! Arguments of commands about backups and jobs.
+//! Arguments of the commands for backups, restores and jobs.
 
 use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{AsOf, ErrorCode, Fault, Locality};
@@ -9,10 +9,10 @@ use super::help::{CLUSTER, ENCRYPTION, HERE, LEFT_OUT, NAMES};
 use super::options::{BackupOptionArgs, RestoreOptionArgs};
 use super::{CollectionArg, KeyArgs, RawAddress, times};
 
-/// Streams of a job that is run without a cluster.
+/// The default number of streams for a job that runs without a cluster.
 pub(crate) const DEFAULT_STREAMS: u32 = 4;
 
-/// What `--append` appends to.
+/// The chain that `--append` appends to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum AppendTo {
     Latest,
@@ -31,7 +31,7 @@ impl FromStr for AppendTo {
     }
 }
 
-/// What is backed up or restored: everything, unless narrowed.
+/// The databases or tables to back up or restore. The default is everything.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct TargetArgs {
     /// Only this database; may be repeated
@@ -42,26 +42,27 @@ pub(crate) struct TargetArgs {
     pub(crate) table: Vec<String>,
 }
 
-/// Running a job in this process, without a cluster.
+/// Options for running a job in this process, without a cluster.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = HERE)]
 pub(crate) struct OneShotArgs {
-    /// The role's password, where the address has none; better in PGPASSWORD or a password file than here
+    /// The role's password, if the address has none; prefer PGPASSWORD or a password file
     #[arg(long, value_name = "PASSWORD")]
     pub(crate) password: Option<RawAddress>,
-    /// Where what is needed to go on after a crash is kept; a directory in your home if left out
+    /// The directory for the state needed to resume after a crash. Default: a directory in your
+    /// home
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) state_dir: Option<String>,
     /// How many connections read or write at once
     #[arg(long, alias = "jobs", short_alias = 'j', value_name = "N", default_value_t = DEFAULT_STREAMS, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(crate) streams: u32,
-    /// Where pg_dump and pg_restore are looked for first
+    /// The directory to search first for pg_dump and pg_restore
     #[arg(long, value_name = "DIR", env = "HOLDFAST_PG_TOOLS", value_hint = ValueHint::DirPath)]
     pub(crate) pg_tools: Option<String>,
 }
 
 impl OneShotArgs {
-    /// Only a job in this process has a state that outlives it.
+    /// Rejects `--state-dir`, which applies only to a job that runs in this process.
     pub(crate) fn refuse_state(&self) -> Result<(), Fault> {
         match &self.state_dir {
             None => Ok(()),
@@ -74,19 +75,20 @@ impl OneShotArgs {
     }
 }
 
-/// What is backed up, and into which collection.
+/// Arguments of `backup`.
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
-    /// What is backed up: a PostgreSQL server by its address (the database that it names, or all), or a registered source. Then the collection: a directory, or a URI
+    /// The source: the address of a PostgreSQL server (backs up the database it names, or all), or
+    /// a registered source. Then the collection: a directory or a URI
     #[arg(value_name = "SOURCE INTO COLLECTION", num_args = 0..=4, value_hint = ValueHint::AnyPath)]
     pub(crate) words: Vec<String>,
-    /// The collection; repeated, the stores of several localities, each with its HOLDFAST_LOCALITY
+    /// The collection; repeat for the stores of several localities, each with its HOLDFAST_LOCALITY
     #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
     pub(crate) into: Vec<CollectionArg>,
-    /// A new full backup (the default)
+    /// Take a new full backup (the default)
     #[arg(long, conflicts_with = "append")]
     pub(crate) full: bool,
-    /// An incremental on the newest full that one can follow, or on the one named
+    /// Append an incremental to the newest full that allows one, or to the named full
     #[arg(
         long,
         value_name = "SUBDIR",
@@ -97,7 +99,7 @@ pub(crate) struct BackupArgs {
     pub(crate) append: Option<AppendTo>,
     #[command(flatten)]
     pub(crate) target: TargetArgs,
-    /// The backup's end: a time, an exact position, or -10s; now if left out
+    /// The backup's end: a time, an exact position, or -10s. Default: now
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
     pub(crate) as_of: Option<AsOf>,
     /// Keep every version of every row since the last backup of the chain
@@ -107,10 +109,11 @@ pub(crate) struct BackupArgs {
     pub(crate) options: BackupOptionArgs,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
-    /// How a key follows from the passphrase of a new chain
+    /// The function that derives a key from the passphrase of a new chain
     #[arg(long, value_name = "KDF", conflicts_with = "append", value_parser = ["argon2id", "pbkdf2-sha256"], help_heading = ENCRYPTION)]
     pub(crate) kdf: Option<String>,
-    /// All databases of this server, whichever one the address names. It is read as psql reads one, and completed from PGHOST, services and .pgpass
+    /// Back up all databases of this server, whichever one the address names. The address is parsed
+    /// as in psql, and completed from PGHOST, services and .pgpass
     #[arg(
         long = "source",
         value_name = "postgres://ROLE@HOST/DATABASE",
@@ -118,18 +121,19 @@ pub(crate) struct BackupArgs {
         help_heading = HERE
     )]
     pub(crate) server: Option<RawAddress>,
-    /// Keep the server's log from now on, so that incrementals can follow
+    /// Retain the server's log from now on, so that incrementals can follow
     #[arg(long, conflicts_with = "append", help_heading = HERE)]
     pub(crate) start_chain: bool,
     #[command(flatten)]
     pub(crate) one_shot: OneShotArgs,
-    /// A PostgreSQL full that no incremental will follow: the servers need not keep their log
+    /// Take a PostgreSQL full that no incremental will follow, so the servers need not retain their
+    /// log
     #[arg(long, conflicts_with = "append", help_heading = CLUSTER)]
     pub(crate) no_chain: bool,
-    /// Only workers in this locality take part
+    /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY", help_heading = CLUSTER)]
     pub(crate) execution_locality: Option<Locality>,
-    /// The same key never makes two jobs
+    /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY", help_heading = CLUSTER)]
     pub(crate) request_key: Option<String>,
     /// Return as soon as the job is accepted
@@ -138,7 +142,7 @@ pub(crate) struct BackupArgs {
 }
 
 impl BackupArgs {
-    /// The first option that only a cluster knows.
+    /// Returns the first given option that requires a cluster.
     pub(crate) fn option_of_cluster(&self) -> Option<&'static str> {
         first_given([
             ("--no-chain", self.no_chain),
@@ -149,23 +153,26 @@ impl BackupArgs {
     }
 }
 
-/// The first option that was given.
+/// Returns the name of the first option that was given.
 fn first_given<const N: usize>(options: [(&'static str, bool); N]) -> Option<&'static str> {
     let given = options.into_iter().find(|(_, is_given)| *is_given);
     given.map(|(name, _)| name)
 }
 
-/// What is restored, from which collection, and onto what.
+/// Arguments of `restore`.
 #[derive(Debug, Args)]
 #[command(mut_arg("globals_only", |flag| flag.conflicts_with_all(["database", "table"])))]
 pub(crate) struct RestoreArgs {
-    /// The collection: a directory, or a URI. FROM before it means everything in it; without, and with several databases in it, you are asked which
+    /// The collection: a directory or a URI. With FROM, everything in it is restored. Without FROM,
+    /// you are asked to choose if it has several databases
     #[arg(value_name = "[FROM] COLLECTION", num_args = 0..=5, value_hint = ValueHint::AnyPath)]
     pub(crate) words: Vec<String>,
-    /// The collection; repeated, all its stores, that of the default part first. With a cluster it may be left out: then it is the one that has the backups of what is named
+    /// The collection; repeat to list all its stores, the default store first. With a cluster, the
+    /// default is the collection that has backups of the named objects
     #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
     pub(crate) from: Vec<CollectionArg>,
-    /// Without a cluster: restore onto this PostgreSQL server, from this process; its address is read as psql reads one. What is restored gets the name of the database in it, if that is free
+    /// Restore to this PostgreSQL server from this process, without a cluster. The address is
+    /// parsed as in psql. The restored database takes the name in the address, if that name is free
     #[arg(
         long,
         alias = "dbname",
@@ -174,18 +181,22 @@ pub(crate) struct RestoreArgs {
         conflicts_with_all = ["local", "into_source", "execution_locality", "request_key", "detach"]
     )]
     pub(crate) to: Option<RawAddress>,
-    /// Which chain: LATEST, a subdirectory as listed by `backups list`, or the id of a backup as listed by `backups list --ids`
+    /// The chain: LATEST, a subdirectory as listed by `backups list`, or a backup id as listed by
+    /// `backups list --ids`
     #[arg(long, default_value = "LATEST")]
     pub(crate) subdir: String,
     #[command(flatten)]
     pub(crate) target: TargetArgs,
-    /// Any covered instant, such as "2026-12-22 06:00", 06:00 or "10 minutes ago" in the time zone of this machine, or a place in one PostgreSQL server's log, such as 16/B374D848; the chain's end if left out
+    /// Any time that the chain covers, such as "2026-12-22 06:00", 06:00 or "10 minutes ago" in
+    /// this machine's time zone, or an LSN of one PostgreSQL server, such as 16/B374D848. Default:
+    /// the chain's end
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
     pub(crate) as_of: Option<AsOf>,
-    /// Only this member of the backup, onto the one of its name or onto MEMBER; may be repeated
+    /// Restore only this member of the backup, to the member of the same name or to MEMBER; may be
+    /// repeated
     #[arg(long, value_name = "NAME[=MEMBER]")]
     pub(crate) only: Vec<String>,
-    /// Change nothing: say of every object whether it can be restored, and what stands in the way
+    /// Change nothing; report for every object whether it can be restored, and if not, why
     #[arg(long, conflicts_with_all = ["local", "detach", "request_key", "state_dir"])]
     pub(crate) dry_run: bool,
     /// With --table: put the tables into this database, which must exist
@@ -212,33 +223,36 @@ pub(crate) struct RestoreArgs {
     /// PostgreSQL, with one --table: restore it under this name
     #[arg(long, value_name = "NAME", requires = "table", help_heading = NAMES)]
     pub(crate) new_table_name: Option<String>,
-    /// PostgreSQL, with --table: refuse the restore if there is a table of that name. Without, and without --strict, the restored tables get free names then, such as orders_20261222_0600
+    /// PostgreSQL, with --table: fail if a table of that name exists. Without this option or
+    /// --strict, the restored tables then get unused names, such as orders_20261222_0600
     #[arg(long, help_heading = NAMES)]
     pub(crate) fail_if_exists: bool,
     #[command(flatten)]
     pub(crate) options: RestoreOptionArgs,
-    /// PostgreSQL: everything but the rows
+    /// PostgreSQL: restore everything except the rows
     #[arg(long, help_heading = LEFT_OUT)]
     pub(crate) schema_only: bool,
-    /// PostgreSQL, with --schema-only: read and compare all rows as a restore would, and write none
+    /// PostgreSQL, with --schema-only: read and verify all rows as a restore would, but write none
     #[arg(long, requires = "schema_only", help_heading = LEFT_OUT)]
     pub(crate) verify_backup_table_data: bool,
-    /// PostgreSQL: leave out foreign keys to tables that neither are restored nor exist
+    /// PostgreSQL: skip foreign keys to tables that do not exist and are not restored
     #[arg(long, help_heading = LEFT_OUT)]
     pub(crate) skip_missing_foreign_keys: bool,
-    /// PostgreSQL, with --table: leave out defaults that use a sequence which neither is restored nor exists
+    /// PostgreSQL, with --table: skip defaults that use a sequence that does not exist and is not
+    /// restored
     #[arg(long, requires = "table", help_heading = LEFT_OUT)]
     pub(crate) skip_missing_sequences: bool,
-    /// PostgreSQL, with --table: let a sequence of another table come along, without its owner
+    /// PostgreSQL, with --table: restore a sequence that another table owns, without its owner
     #[arg(long, requires = "table", help_heading = LEFT_OUT)]
     pub(crate) skip_missing_sequence_owners: bool,
-    /// PostgreSQL: everything belongs to the role that restores
+    /// PostgreSQL: make the restoring role the owner of everything
     #[arg(long, help_heading = LEFT_OUT)]
     pub(crate) no_owner: bool,
-    /// PostgreSQL: what belongs to a role that does not exist belongs to the role that restores; policies and user mappings of such roles are left out
+    /// PostgreSQL: give objects of missing roles to the restoring role; skip the policies and user
+    /// mappings of such roles
     #[arg(long, help_heading = LEFT_OUT)]
     pub(crate) skip_missing_roles: bool,
-    /// PostgreSQL: grant no rights; without, those of roles that exist are granted
+    /// PostgreSQL: grant no privileges; by default, those of existing roles are granted
     #[arg(long, help_heading = LEFT_OUT)]
     pub(crate) no_grants: bool,
     #[command(flatten)]
@@ -248,16 +262,16 @@ pub(crate) struct RestoreArgs {
     /// Run the restore in this process, into the given members
     #[arg(long, requires = "member", help_heading = HERE)]
     pub(crate) local: bool,
-    /// With --local: a member to write, named as in the backup; may be repeated
+    /// With --local: a member to restore into, named as in the backup; may be repeated
     #[arg(long, value_name = "NAME=ADDRESS", requires = "local", help_heading = HERE)]
     pub(crate) member: Vec<RawAddress>,
-    /// The registered source to write; the one that was backed up if left out
+    /// The registered source to restore into. Default: the one that was backed up
     #[arg(long, value_name = "SOURCE", conflicts_with = "local", help_heading = CLUSTER)]
     pub(crate) into_source: Option<String>,
-    /// Only workers in this locality take part
+    /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY", conflicts_with = "local", help_heading = CLUSTER)]
     pub(crate) execution_locality: Option<Locality>,
-    /// The same key never makes two jobs
+    /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY", conflicts_with = "local", help_heading = CLUSTER)]
     pub(crate) request_key: Option<String>,
     /// Return as soon as the job is accepted
@@ -266,7 +280,7 @@ pub(crate) struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    /// The first option that a restore onto the address of a server does not know.
+    /// Returns the first given option that does not apply to a restore to a server address.
     pub(crate) fn option_of_cluster(&self) -> Option<&'static str> {
         first_given([
             ("--local", self.local),
@@ -280,56 +294,56 @@ impl RestoreArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum JobCommand {
-    /// Jobs, unfinished first
+    /// List jobs, unfinished ones first
     #[command(alias = "ls")]
     List {
-        /// Also those that ended more than 12 hours ago
+        /// Include jobs that ended more than 12 hours ago
         #[arg(long)]
         all: bool,
-        /// Only this state; may be repeated
+        /// Only jobs in this state; may be repeated
         #[arg(long, value_name = "STATE")]
         state: Vec<String>,
-        /// Only runs of this schedule: its number, or its label; may be repeated
+        /// Only runs of this schedule, by number or label; may be repeated
         #[arg(long, value_name = "SCHEDULE")]
         schedule: Vec<String>,
-        /// At most this many
+        /// The maximum number of jobs to list
         #[arg(long, default_value_t = 100)]
         limit: u32,
     },
-    /// One job with its members and tasks; without its number, the list
+    /// Show a job with its members and tasks; without a number, list the jobs
     Show {
-        /// The job
+        /// The job to show
         job: Option<u64>,
     },
-    /// Follow a job to its end
+    /// Follow a job until it ends
     Watch {
-        /// The job
+        /// The job to follow
         job: u64,
     },
-    /// Stop a job and keep what it has done
+    /// Stop a job and keep its progress
     Pause {
-        /// The job
+        /// The job to pause
         job: u64,
-        /// Shown with the job
+        /// A reason to show with the job
         #[arg(long, default_value = "")]
         reason: String,
         /// Return when the job is paused
         #[arg(long)]
         wait: bool,
     },
-    /// Let a paused job go on where it stopped
+    /// Resume a paused job where it stopped
     Resume {
-        /// The job
+        /// The job to resume
         job: u64,
-        /// Follow the job to its end
+        /// Follow the job until it ends
         #[arg(long)]
         wait: bool,
     },
     /// Stop a job and undo what it has done
     Cancel {
-        /// The job
+        /// The job to cancel
         job: u64,
-        /// Shown with the job
+        /// A reason to show with the job
         #[arg(long, default_value = "")]
         reason: String,
         /// Return when everything is undone

@@ -1,11 +1,12 @@
-//! Arguments about the keys of encrypted chains.
+//! Arguments for the keys of encrypted chains.
 
 use clap::{Args, Subcommand, ValueHint};
 
 use super::help::ENCRYPTION;
 use super::{CollectionArg, RawAddress};
 
-/// What opens an encrypted chain, or shall open a new one. Arguments that follow have its heading, unless they have their own.
+/// The keys that open an encrypted chain, or that encrypt a new one. Later arguments inherit this
+/// help heading unless they set their own.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = ENCRYPTION)]
 pub(crate) struct KeyArgs {
@@ -23,38 +24,39 @@ pub(crate) struct KeyArgs {
         hide_env_values = true
     )]
     pub(crate) environment: Option<RawAddress>,
-    /// A key of a key management service (aws:///…, gs:///…, azure-kms:///…, vault://…); may be repeated, and any one opens
+    /// A key in a key management service (aws:///…, gs:///…, azure-kms:///…, vault://…); may be
+    /// repeated, and any one of them opens the chain
     #[arg(long, value_name = "URI")]
     pub(crate) kms: Vec<RawAddress>,
-    /// A file with such URIs, one a line, so that their credentials stand in no process list
+    /// A file of such URIs, one per line, which keeps their credentials out of the process list
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) kms_file: Option<String>,
 }
 
-/// The same for keys that are new to a chain.
+/// The keys to add to a chain.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct NewKeyArgs {
-    /// A file whose first line is a further passphrase; `-` reads it from standard input
+    /// A file whose first line is an additional passphrase; `-` reads it from standard input
     #[arg(long, value_name = "FILE")]
     pub(crate) new_passphrase_file: Option<String>,
-    /// A further key of a key management service; may be repeated
+    /// An additional key in a key management service; may be repeated
     #[arg(long, value_name = "URI")]
     pub(crate) new_kms: Vec<RawAddress>,
-    /// A file with such URIs, one a line
+    /// A file of such URIs, one per line
     #[arg(long, value_name = "FILE")]
     pub(crate) new_kms_file: Option<String>,
-    /// How a key follows from the new passphrase
+    /// The function that derives a key from the new passphrase
     #[arg(long, value_name = "KDF", value_parser = ["argon2id", "pbkdf2-sha256"])]
     pub(crate) new_kdf: Option<String>,
 }
 
-/// Which chain's keys, and who looks.
+/// The chain that a `keys` command works on, and whether to use a cluster.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ChainArgs {
     /// The collection: a directory, or a URI
     #[arg(value_hint = ValueHint::AnyPath)]
     pub(crate) collection: CollectionArg,
-    /// Which chain: LATEST, or a subdirectory as listed
+    /// The chain: LATEST, or a subdirectory as listed
     #[arg(default_value = "LATEST")]
     pub(crate) subdir: String,
     /// Use the collection from this process, without a cluster
@@ -64,13 +66,13 @@ pub(crate) struct ChainArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysCommand {
-    /// Which keys open a chain; no key is needed to see that
+    /// List the keys that open a chain; this needs no key
     #[command(aliases = ["list", "ls"])]
     Show {
         #[command(flatten)]
         chain: ChainArgs,
     },
-    /// Have further keys open a chain, by way of one that opens it now
+    /// Add keys to a chain, using a key that already opens it
     Add {
         #[command(flatten)]
         chain: ChainArgs,
@@ -79,12 +81,12 @@ pub(crate) enum KeysCommand {
         #[command(flatten)]
         further: NewKeyArgs,
     },
-    /// Have a key open a chain no more, by way of one that opens it now
+    /// Remove a key from a chain, using a key that currently opens it
     #[command(aliases = ["rm", "remove", "delete"])]
     Drop {
         #[command(flatten)]
         chain: ChainArgs,
-        /// What is dropped: an id as listed by `keys show`; may be repeated
+        /// The id of the key to remove, as listed by `keys show`; may be repeated
         #[arg(long, value_name = "ID", required = true)]
         id: Vec<String>,
         #[command(flatten)]

@@ -7,10 +7,10 @@ use std::fmt;
 
 use crate::server_address::{Environment, ServerAddress, ServerList, is_server_address, resolve};
 
-/// What the member of a source is called that is no part of a fleet.
+/// The member name used for a source that consists of one server.
 pub(crate) const ONLY_MEMBER: &str = "server";
 
-/// How a member is written.
+/// The hint that shows the syntax of a member.
 const FORM: &str = "write NAME=HOST:PORT[@LOCALITY], NAME=postgres://ROLE@HOST[:PORT]/DATABASE[@LOCALITY], or NAME=\"host=HOST user=ROLE\"";
 
 /// A member on the command line: `NAME=ADDRESS[@LOCALITY]`.
@@ -22,7 +22,7 @@ pub(crate) struct MemberAddress {
 }
 
 impl MemberAddress {
-    /// A server of which nobody said where it is.
+    /// Creates a member without a locality.
     pub(crate) fn nowhere(name: MemberName, server: ServerAddress) -> Self {
         Self {
             name,
@@ -31,7 +31,7 @@ impl MemberAddress {
         }
     }
 
-    /// As the protocol has it.
+    /// Converts the member to its protocol form.
     pub(crate) fn wire(&self) -> v1::Member {
         let password = self.server.password.as_ref();
         v1::Member {
@@ -46,8 +46,8 @@ impl MemberAddress {
     }
 }
 
-/// An argument with a connection string, as it was written. It may hold a password, so it is not shown, and read only where errors
-/// do not repeat it.
+/// An unparsed connection string argument. It may contain a password, so it is never printed, and
+/// is parsed only where errors do not echo it.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct RawAddress(String);
 
@@ -64,7 +64,8 @@ impl fmt::Debug for RawAddress {
 }
 
 impl RawAddress {
-    /// As a member, `NAME=ADDRESS[@LOCALITY]`. `password` is that of a PostgreSQL server whose address has none.
+    /// Parses a member, `NAME=ADDRESS[@LOCALITY]`. `password` applies to a PostgreSQL server whose
+    /// address has none.
     pub(crate) fn member(
         &self,
         password: Option<&Secret>,
@@ -78,7 +79,7 @@ impl RawAddress {
         read_member(MemberName::new(name)?, rest, password, environment)
     }
 
-    /// As the only member of a source: `ADDRESS[@LOCALITY]`.
+    /// Parses the only member of a source: `ADDRESS[@LOCALITY]`.
     pub(crate) fn only_member(
         &self,
         password: Option<&Secret>,
@@ -88,12 +89,12 @@ impl RawAddress {
         read_member(name, &self.0, password, environment)
     }
 
-    /// As it was written, to be handed on.
+    /// Returns the raw text, for passing on.
     pub(crate) fn expose(&self) -> &str {
         &self.0
     }
 
-    /// As a password.
+    /// Returns the text as a password, or `None` if it is empty.
     pub(crate) fn secret(&self) -> Option<Secret> {
         (!self.0.is_empty()).then(|| Secret::new(self.0.as_str()))
     }
@@ -128,7 +129,7 @@ fn malformed(what: &str) -> Fault {
     Fault::new(ErrorCode::InvalidArgument, what).hint(FORM)
 }
 
-/// How an address is written.
+/// The syntax of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AddressSyntax {
     /// `HOST:PORT`: a member of the embedded store.
@@ -152,8 +153,9 @@ impl AddressSyntax {
     }
 }
 
-/// The address and the locality after its last `@`. An `@` may also stand inside a connection string: what follows it then has no `=`, has a character that
-/// no locality has, or belongs to a password.
+/// Splits `text` at its last `@` into address and locality. The `@` is part of the connection
+/// string instead if the text after it has no `=`, has a character that is invalid in a locality,
+/// or belongs to a password.
 fn split_locality(text: &str) -> (&str, &str) {
     let Some((address, locality)) = text.rsplit_once('@') else {
         return (text, "");
@@ -179,7 +181,8 @@ fn split_locality(text: &str) -> (&str, &str) {
 }
 
 fn mvcc(address: &str) -> Result<ServerAddress, Fault> {
-    // What has blanks in it is a connection string without a name before it, perhaps with a password.
+    // Text with whitespace is a connection string that lacks a member name, and may contain a
+    // password.
     if !address.contains(':') || address.contains("://") || address.contains(char::is_whitespace) {
         return Err(malformed("the address is not HOST:PORT"));
     }

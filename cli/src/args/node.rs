@@ -1,4 +1,4 @@
-//! Arguments of commands about processes, clusters and sources.
+//! Arguments of the commands for processes, clusters and sources.
 
 use clap::builder::{BoolishValueParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
@@ -69,31 +69,33 @@ impl FromStr for MvccMember {
 
 #[derive(Debug, Args)]
 pub(crate) struct StartArgs {
-    /// A file in TOML with these options as keys. Flags and the environment win over it
+    /// A TOML file with these options as keys. Flags and environment variables override it
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<String>,
-    /// What this process does
+    /// The role of this process
     #[arg(long, value_enum, default_value = "both")]
     pub(crate) role: NodeRole,
-    /// A whole cluster in this one process: coordinator, worker, and a key file if there is none
+    /// Run a whole cluster in this process: a coordinator and a worker. Creates a key file if there
+    /// is none
     #[arg(long, conflicts_with_all = ["role", "join", "node_id"])]
     pub(crate) single: bool,
-    /// This coordinator's number, never used twice in a cluster
+    /// This coordinator's number, which must never be reused in a cluster
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) node_id: u64,
-    /// Where the coordinator listens; port 0 takes a free one
+    /// The coordinator's listen address; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_COORDINATOR)]
     pub(crate) listen: String,
-    /// How others reach the coordinator, if not by what it listens on
+    /// The address at which others reach the coordinator, if it differs from the listen address
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise: Option<String>,
-    /// The coordinators, for a process that is a worker only
+    /// The coordinators to connect to, for a process that is only a worker
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Vec<String>,
-    /// Where the coordinator keeps its log; needed by coordinators
+    /// The directory for the coordinator's log; required for coordinators
     #[arg(long, value_name = "DIR", required_if_eq_any = [("role", "coordinator"), ("role", "both")])]
     pub(crate) data_dir: Option<String>,
-    /// The cluster key that all processes share; with --single, made in the data directory if left out
+    /// The cluster key that all processes share; with --single, created in the data directory if
+    /// omitted
     #[arg(long, value_name = "FILE", env = "HOLDFAST_KEY_FILE")]
     pub(crate) key_file: Option<String>,
     /// Require authentication for everything, and never talk to another process without TLS
@@ -102,42 +104,49 @@ pub(crate) struct StartArgs {
     /// Own certificates: ca.crt, node.crt and node.key. They are read again when they change
     #[arg(long, value_name = "DIR", env = "HOLDFAST_CERTS_DIR")]
     pub(crate) certs_dir: Option<String>,
-    /// Where this process is: region=eu,zone=b
+    /// The locality of this process: region=eu,zone=b
     #[arg(long, value_name = "LOCALITY", default_value = "")]
     pub(crate) locality: Locality,
-    /// How many tasks the worker does at once
+    /// How many tasks the worker runs at once
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(crate) slots: u32,
-    /// The worker's name, unique in the cluster; with a coordinator in the process, w and its number if left out
+    /// The worker's name, unique in the cluster. If the process is also a coordinator, the default
+    /// is w followed by its number
     #[arg(long, value_name = "NAME", required_if_eq("role", "worker"))]
     pub(crate) worker_id: Option<WorkerId>,
-    /// Where the worker puts what does not fit into memory; emptied at its start. Below --data-dir, or a temporary directory, if left out
+    /// The worker's directory for data that does not fit in memory; emptied at startup. Default:
+    /// below --data-dir, or a temporary directory
     #[arg(long, value_name = "DIR")]
     pub(crate) work_dir: Option<String>,
-    /// Where the worker looks for pg_dump and pg_restore first
+    /// The directory that the worker searches first for pg_dump and pg_restore
     #[arg(long, value_name = "DIR", env = "HOLDFAST_PG_TOOLS")]
     pub(crate) pg_tools: Option<String>,
     #[command(flatten)]
     pub(crate) stores: StoreArgs,
-    /// Also serve a member of the embedded store; with --single it is registered as a source of that name
+    /// Also serve a member of the embedded store; with --single it is registered as a source of
+    /// that name
     #[arg(long, value_name = "NAME=DIR[@HOST:PORT]")]
     pub(crate) mvcc: Vec<MvccMember>,
-    /// Where the coordinator listens for SQL, as PostgreSQL's clients speak it; port 0 takes a free one. Nowhere if left out
+    /// The coordinator's listen address for SQL over the PostgreSQL protocol; port 0 picks a free
+    /// port. Disabled if omitted
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) sql_addr: Option<String>,
-    /// Let everybody who connects from this machine run SQL, under any name and without a password, until authentication is required
+    /// Let everybody who connects from this machine run SQL, under any name and without a password,
+    /// until authentication is required
     #[arg(long, requires = "sql_addr")]
     pub(crate) sql_trust_loopback: bool,
-    /// The certificate, as PEM, that SQL is encrypted with; it is read again when it changes
+    /// The PEM certificate for encrypting SQL connections; reloaded when it changes
     #[arg(long, value_name = "FILE", requires = "sql_addr", requires = "sql_key")]
     pub(crate) sql_cert: Option<String>,
     /// The private key of --sql-cert, as PEM
     #[arg(long, value_name = "FILE", requires = "sql_cert")]
     pub(crate) sql_key: Option<String>,
-    /// Let users of other machines run SQL without encryption: whoever is on the way reads and changes statements, URIs with secrets among them
+    /// Allow unencrypted SQL from other machines. Anyone on the network path can then read and
+    /// change statements, including URIs with secrets
     #[arg(long, requires = "sql_addr")]
     pub(crate) sql_allow_plaintext: bool,
-    /// Where the coordinator shows Prometheus, at /metrics, how the cluster is. Port 0 takes a free one. Nowhere if left out
+    /// Where the coordinator shows Prometheus, at /metrics, how the cluster is. Port 0 takes a free
+    /// one. Nowhere if left out
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) metrics_addr: Option<String>,
     /// Also append this coordinator's audit entries to a file, as JSON lines; `-` is stderr
@@ -150,7 +159,7 @@ pub(crate) struct StartArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
-    /// All coordinators of the new cluster; the one that is asked, alone, if left out
+    /// All coordinators of the new cluster. Default: only the coordinator that receives the request
     #[arg(long, value_name = "ID=HOST:PORT", value_delimiter = ',')]
     pub(crate) members: Vec<NodeAddress>,
     /// Require authentication from the start
@@ -160,45 +169,47 @@ pub(crate) struct InitArgs {
     /// --secure: the cluster key to authenticate with
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<String>,
-    /// A collection, which other programs want to have prepared
+    /// A collection; other backup tools require it to be initialised
     #[arg(hide = true, conflicts_with_all = ["members", "key_file", "secure"])]
     pub(crate) collection: Option<CollectionArg>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct SourceArgs {
-    /// Its name
+    /// The source's name
     pub(crate) name: String,
-    /// Its kind, mvcc or postgres; what the addresses of its members are if left out
+    /// The kind of source, mvcc or postgres. Default: inferred from the members' addresses
     #[arg(long)]
     pub(crate) kind: Option<String>,
-    /// Its only member: HOST:PORT, or postgres://ROLE@HOST[:PORT]/DATABASE and whatever else psql reads
+    /// The source's only member: HOST:PORT, postgres://ROLE@HOST[:PORT]/DATABASE, or any other form
+    /// that psql accepts
     #[arg(value_name = "ADDRESS[@LOCALITY]", conflicts_with = "member")]
     pub(crate) address: Option<RawAddress>,
-    /// One of its members; may be repeated
+    /// A member of the source; may be repeated
     #[arg(
         long,
         required_unless_present = "address",
         value_name = "NAME=ADDRESS[@LOCALITY]"
     )]
     pub(crate) member: Vec<RawAddress>,
-    /// The password of members whose address has none; better in PGPASSWORD or a password file than here
+    /// The password of members whose address has none; prefer PGPASSWORD or a password file
     #[arg(long, value_name = "PASSWORD")]
     pub(crate) password: Option<RawAddress>,
     #[command(flatten)]
     pub(crate) limits: LimitArgs,
 }
 
-/// What backups may take of each member of the command, where that is a PostgreSQL server.
+/// Resource limits for backups of each PostgreSQL member that the command names.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct LimitArgs {
-    /// PostgreSQL: how many sessions of one worker read rows at once; 0 for as many as usual
+    /// PostgreSQL: how many sessions of one worker read rows at once; 0 for the default
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=64))]
     pub(crate) streams: Option<u32>,
-    /// PostgreSQL: how many MiB of rows one worker reads a second; 0 for no limit
+    /// PostgreSQL: how many MiB of rows one worker reads per second; 0 for no limit
     #[arg(long = "max-rate-mib", value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576).map(|mib| mib << 20))]
     pub(crate) bytes_per_second: Option<u64>,
-    /// PostgreSQL: how many GiB of log a hold may keep on the server before it is given up; 0 for what is usual
+    /// PostgreSQL: how many GiB of WAL a hold may retain on the server before it is dropped; 0 for
+    /// the default
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576))]
     pub(crate) wal_budget_gib: Option<u64>,
 }
@@ -208,86 +219,87 @@ pub(crate) enum SourceCommand {
     /// Register a source
     #[command(alias = "create")]
     Add(SourceArgs),
-    /// Replace the members of a source; a member of the same server and role keeps its password
+    /// Replace the members of a source; a member with the same server and role keeps its password
     #[command(alias = "alter")]
     Update {
         #[command(flatten)]
         source: SourceArgs,
-        /// Forget the passwords of all members
+        /// Remove the stored passwords of all members
         #[arg(long)]
         clear_passwords: bool,
     },
-    /// Look at the members: what a backup gets, what keeps it from being made, and what mends that
+    /// Check the members: what a backup would contain, what prevents one, and how to fix that
     Check {
-        /// Its name
+        /// The source's name
         name: String,
         /// Only this member; may be repeated
         #[arg(long, value_name = "NAME")]
         member: Vec<String>,
     },
-    /// All sources
+    /// List all sources
     #[command(alias = "ls")]
     List,
-    /// One source, or all
+    /// Show one source, or all
     Show {
-        /// Its name
+        /// The source's name
         name: Option<String>,
     },
-    /// Forget a source; its backups stay
+    /// Remove a source; its backups are kept
     #[command(aliases = ["rm", "remove", "delete"])]
     Drop {
-        /// Its name
+        /// The source's name
         name: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum HoldCommand {
-    /// All holds on the history of sources
+    /// List all holds on the history of sources
     #[command(alias = "ls")]
     List,
-    /// One hold, or all
+    /// Show one hold, or all
     Show {
-        /// The hold
+        /// The hold to show
         hold: Option<u64>,
     },
-    /// Give up the hold of a chain: nothing can be appended to it any more
+    /// Drop the hold of a chain; no more incrementals can be appended to that chain
     #[command(aliases = ["rm", "remove", "delete"])]
     Drop {
-        /// The hold
+        /// The hold to drop
         hold: u64,
-        /// Also if a schedule needs it, whose next backup is then a full
+        /// Drop it even if a schedule needs it; that schedule's next backup is then a full
         #[arg(long)]
         force: bool,
     },
 }
 
-/// How `holdfast health` judges and answers.
+/// Arguments of `holdfast health`.
 #[derive(Debug, Args)]
 pub(crate) struct HealthArgs {
-    /// Also tell sources whose newest backup is older (30d, 36h, 90min)
+    /// Also report sources whose newest backup is older than this (30d, 36h, 90min)
     #[arg(long, value_name = "AGE", value_parser = times::age)]
     pub(crate) max_age: Option<Millis>,
-    /// Answer as Nagios, Icinga and their like expect it of a plugin: in one line, with exit codes 0 OK, 1 WARNING, 2 CRITICAL
+    /// Behave as a plugin for Nagios, Icinga and similar tools: print one line, with exit codes 0
+    /// OK, 1 WARNING, 2 CRITICAL
     #[arg(long)]
     pub(crate) nagios: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WorkerCommand {
-    /// The workers, those that are missing too
+    /// List the workers, including missing ones
     #[command(alias = "ls")]
     List,
-    /// One worker, or all
+    /// Show one worker, or all
     Show {
-        /// Its name
+        /// The worker's name
         #[arg(value_name = "NAME")]
         worker: Option<String>,
     },
-    /// Take a worker that is missing off the list
+    /// Remove a missing worker from the list
     #[command(aliases = ["rm", "drop", "delete"])]
     Remove {
-        /// Its name
+        /// The worker's name
         #[arg(value_name = "NAME")]
         worker: String,
     },
@@ -295,18 +307,18 @@ pub(crate) enum WorkerCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberCommand {
-    /// The coordinators
+    /// List the coordinators
     #[command(alias = "ls")]
     List,
-    /// One coordinator, or all
+    /// Show one coordinator, or all
     Show {
-        /// Its number
+        /// The coordinator's number
         #[arg(value_name = "ID")]
         node: Option<u64>,
     },
-    /// Add a coordinator that was started and waits
+    /// Add a coordinator that has been started and is waiting to join
     Add {
-        /// Its number and address
+        /// The coordinator's number and address
         #[arg(value_name = "ID=HOST:PORT")]
         node: NodeAddress,
         /// Remove this coordinator in the same step
@@ -316,10 +328,10 @@ pub(crate) enum MemberCommand {
     /// Remove a coordinator
     #[command(aliases = ["rm", "drop", "delete"])]
     Remove {
-        /// Its number
+        /// The coordinator's number
         #[arg(value_name = "ID")]
         node: u64,
-        /// Also if no majority would be left that answers: the cluster then stands still
+        /// Remove it even if no reachable majority would remain, which halts the cluster
         #[arg(long)]
         force: bool,
     },
@@ -327,20 +339,20 @@ pub(crate) enum MemberCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SettingCommand {
-    /// All settings and their values
+    /// List all settings and their values
     #[command(alias = "ls")]
     List,
-    /// One setting, or all
+    /// Show one setting, or all
     #[command(alias = "get")]
     Show {
-        /// Its name, as listed
+        /// The setting's name, as listed
         name: Option<String>,
     },
     /// Change a setting
     Set {
-        /// Its name, as listed
+        /// The setting's name, as listed
         name: String,
-        /// Its new value
+        /// The new value
         value: u64,
     },
 }
@@ -349,10 +361,10 @@ pub(crate) enum SettingCommand {
 pub(crate) enum MvccCommand {
     /// Serve a member until SIGTERM or Ctrl-C
     Serve {
-        /// Where its data is; made if it is not there
+        /// The data directory; created if it does not exist
         #[arg(long, value_name = "DIR")]
         data_dir: String,
-        /// Where it listens; port 0 takes a free one
+        /// The listen address; port 0 picks a free port
         #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_MEMBER)]
         listen: String,
         /// How long history is kept, in seconds
@@ -365,19 +377,19 @@ pub(crate) enum MvccCommand {
         #[arg(long, value_name = "DIR", requires = "key_file")]
         certs_dir: Option<String>,
     },
-    /// What a member holds
+    /// Show the contents of a member
     Status {
         #[command(flatten)]
         member: MemberArg,
     },
-    /// Make a database
+    /// Create a database
     CreateDatabase {
-        /// Its name
+        /// The database's name
         name: String,
         #[command(flatten)]
         member: MemberArg,
     },
-    /// Make a table, and its database if it is not there
+    /// Create a table, and its database if that does not exist
     CreateTable {
         /// The table
         #[arg(value_name = "DATABASE.TABLE")]
@@ -390,9 +402,9 @@ pub(crate) enum MvccCommand {
         /// The table
         #[arg(value_name = "DATABASE.TABLE")]
         table: TableName,
-        /// Its key
+        /// The row's key
         key: String,
-        /// Its value
+        /// The row's value
         value: String,
         #[command(flatten)]
         member: MemberArg,
@@ -402,7 +414,7 @@ pub(crate) enum MvccCommand {
         /// The table
         #[arg(value_name = "DATABASE.TABLE")]
         table: TableName,
-        /// Its key
+        /// The row's key
         key: String,
         #[command(flatten)]
         member: MemberArg,
@@ -412,9 +424,9 @@ pub(crate) enum MvccCommand {
         /// The table
         #[arg(value_name = "DATABASE.TABLE")]
         table: TableName,
-        /// Its key
+        /// The row's key
         key: String,
-        /// As it was then: a time, an exact position, or -10s
+        /// Read as of a time, an exact position, or -10s
         #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
         as_of: Option<AsOf>,
         #[command(flatten)]
@@ -425,10 +437,10 @@ pub(crate) enum MvccCommand {
         /// The table
         #[arg(value_name = "DATABASE.TABLE")]
         table: TableName,
-        /// As it was then: a time, an exact position, or -10s
+        /// Read as of a time, an exact position, or -10s
         #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
         as_of: Option<AsOf>,
-        /// At most this many
+        /// The maximum number of rows
         #[arg(long, default_value_t = 1000)]
         limit: usize,
         #[command(flatten)]
@@ -438,7 +450,7 @@ pub(crate) enum MvccCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct MemberArg {
-    /// The member
+    /// The member's address
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_MEMBER)]
     pub(crate) member: String,
     /// The cluster key, for a member that has one; the file in HOLDFAST_KEY_FILE if left out
@@ -448,7 +460,7 @@ pub(crate) struct MemberArg {
 
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
-    /// Real child processes, killed by kill -9, instead of threads of this one
+    /// Use real child processes, killed with kill -9, instead of threads
     #[arg(long)]
     pub(crate) processes: bool,
     /// How many accounts each of the three members has
@@ -458,18 +470,19 @@ pub(crate) struct DemoArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BenchCommand {
-    /// Backup and restore of an embedded store, against copying the same bytes
+    /// Compare backup and restore of an embedded store with copying the same bytes
     Copy {
         /// Size of the data, in MiB
         #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u64).range(1..))]
         size_mib: u64,
-        /// Where the data and the collection go; a temporary directory if left out
+        /// The directory for the data and the collection. Default: a temporary directory
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },
-    /// Kill -9 of leaders and workers in the middle of backups: how long a job is idle, and what is done again
+    /// Kill leaders and workers with kill -9 during backups, and measure a job's idle time and
+    /// repeated work
     Kills {
-        /// How often each is killed
+        /// How many times each is killed
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
         /// Size of the data, in MiB
@@ -478,40 +491,42 @@ pub(crate) enum BenchCommand {
         /// Size of a part, in KiB
         #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u64).range(1..=1_048_576))]
         part_kib: u64,
-        /// Where everything goes; a temporary directory if left out
+        /// The directory for all files. Default: a temporary directory
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },
-    /// Peak memory of a worker process against the size of the table that it backs up and restores
+    /// Measure a worker's peak memory while it backs up and restores tables of different sizes
     Memory {
         /// Sizes of the table, in MiB
         #[arg(long, value_delimiter = ',', default_values_t = [64, 256, 1024], value_parser = clap::value_parser!(u64).range(1..))]
         sizes_mib: Vec<u64>,
-        /// How many tasks the worker does at once
+        /// How many tasks the worker runs at once
         #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1024))]
         slots: u32,
-        /// Where everything goes; a temporary directory if left out
+        /// The directory for all files. Default: a temporary directory
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },
-    /// Backup and restore of a PostgreSQL server, against COPY, pg_dump, pg_restore and pgBackRest, on databases made for it
+    /// Compare backup and restore of a PostgreSQL server with COPY, pg_dump, pg_restore and
+    /// pgBackRest, on generated databases
     Postgres {
-        /// A server on which the role may make databases. Its address is read as psql reads one
+        /// A server on which the role may create databases. The address is parsed as in psql
         #[arg(long, value_name = "postgres://ROLE@HOST/DATABASE")]
         server: RawAddress,
-        /// The role's password, where the address has none; better in PGPASSWORD or a password file than here
+        /// The role's password, if the address has none; prefer PGPASSWORD or a password file
         #[arg(long, value_name = "PASSWORD")]
         password: Option<RawAddress>,
         /// Size of the data, in MiB
         #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u64).range(1..))]
         size_mib: u64,
-        /// Tables of 20 rows in a database of their own, beside one of 10 MB in 50 tables; 0 measures neither
+        /// The number of 20-row tables in a separate database, measured along with a database of 10
+        /// MB in 50 tables; 0 skips both
         #[arg(long, value_name = "N", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(..=100_000))]
         small_tables: u32,
-        /// How often each is measured; what is shown are medians
+        /// How many times each measurement is taken; medians are shown
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
         rounds: u32,
-        /// Where dumps and collections go; a temporary directory if left out
+        /// The directory for dumps and collections. Default: a temporary directory
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },
@@ -526,25 +541,26 @@ pub(crate) enum BenchCommand {
         /// How often each is measured; the medians are shown
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
         rounds: u32,
-        /// Where everything goes; a temporary directory if left out
+        /// The directory for all files. Default: a temporary directory
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },
-    /// A job of very many spans: coordinators as processes of their own, workers that only say that they did it
+    /// Run a job with very many spans, with coordinators as separate processes and workers that
+    /// only pretend to work
     Spans {
         /// How many spans the job has
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
         spans: u32,
-        /// How many coordinators there are
+        /// The number of coordinators
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=5))]
         coordinators: u64,
-        /// How many workers there are
+        /// The number of workers
         #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1024))]
         workers: u32,
-        /// How many tasks each worker does at once
+        /// How many tasks each worker runs at once
         #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=1024))]
         slots: u32,
-        /// Where everything goes; a temporary directory if left out
+        /// The directory for all files. Default: a temporary directory
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },

@@ -6,39 +6,42 @@ use holdfast_types::{Locality, OnFailure, OnPrevious};
 use super::options::{AlterOptionArgs, BackupOptionArgs};
 use super::{CollectionArg, KeyArgs, NewKeyArgs, TargetArgs, times};
 
-/// What can be asked of schedules.
+/// The subcommands of `schedule`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ScheduleCommand {
-    /// Back up a source again and again
+    /// Create a schedule for recurring backups of a source
     #[command(alias = "add")]
     Create(Box<CreateScheduleArgs>),
-    /// All schedules: the newest first, of a pair the incrementals first
+    /// List all schedules, newest first; within a pair, the incremental schedule comes first
     #[command(alias = "ls")]
     List,
-    /// One schedule, or all
+    /// Show one schedule, or all
     Show {
         /// The schedule's number, or its label
         schedule: Option<String>,
     },
-    /// Change a schedule, and what it shares with its pair
+    /// Change a schedule, including the settings that it shares with its pair
     #[command(alias = "update")]
     Alter(Box<AlterScheduleArgs>),
-    /// Run no more until it is resumed; of a pair, this half only, or both by their label
+    /// Stop running a schedule until it is resumed. In a pair, a number pauses one half and the
+    /// label pauses both
     Pause {
         /// The schedule's number, or its label
         schedule: String,
     },
-    /// Run again, first at the next regular time
+    /// Resume a schedule, starting at its next regular time
     Resume {
         /// The schedule's number, or its label
         schedule: String,
     },
-    /// Run now, and then as usual; of a pair that is named by its label the incrementals, if there is a full
+    /// Run a schedule now, and then as usual. The label of a pair runs an incremental, if a full
+    /// exists
     Run {
         /// The schedule's number, or its label
         schedule: String,
     },
-    /// Forget a schedule, and with that of the fulls also its incrementals; jobs go on, and backups stay
+    /// Remove a schedule; removing a full schedule also removes its incremental schedule. Jobs
+    /// continue, and backups are kept
     #[command(aliases = ["rm", "remove", "delete"])]
     Drop {
         /// The schedule's number, or its label
@@ -46,28 +49,32 @@ pub(crate) enum ScheduleCommand {
     },
 }
 
-/// A schedule to make.
+/// Arguments of `schedule create`.
 #[derive(Debug, Args)]
 pub(crate) struct CreateScheduleArgs {
-    /// The registered source, and the collection unless --into says it
+    /// The registered source, and the collection unless it is given with --into
     #[arg(value_name = "SOURCE INTO COLLECTION", num_args = 0..=4, value_hint = ValueHint::AnyPath)]
     pub(crate) words: Vec<String>,
-    /// The collection: a directory of all workers, or a URI; repeated for stores of localities
+    /// The collection: a directory that all workers share, or a URI; repeat for the stores of
+    /// several localities
     #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
     pub(crate) into: Vec<CollectionArg>,
-    /// When, in UTC: minute, hour, day of the month, month, day of the week; or @hourly, @daily, @weekly, @monthly, @yearly
+    /// When to run, in UTC: minute, hour, day of the month, month, day of the week; or @hourly,
+    /// @daily, @weekly, @monthly, @yearly
     #[arg(long, value_name = "CRON")]
     pub(crate) recurring: String,
-    /// When full backups are taken, or ALWAYS; if left out daily, weekly or every time, as fits --recurring
+    /// When full backups are taken, or ALWAYS. Default: daily, weekly or every time, depending on
+    /// --recurring
     #[arg(long, value_name = "CRON|ALWAYS")]
     pub(crate) full_backup: Option<String>,
-    /// When the first full is taken: a time, in the time zone of this machine if it has no offset, or now
+    /// When the first full is taken: now, or a time (in this machine's time zone if it has no
+    /// offset)
     #[arg(long, value_name = "TIME|now", value_parser = times::first_run)]
     pub(crate) first_run: Option<String>,
-    /// What people call it
+    /// A name for the schedule
     #[arg(long)]
     pub(crate) label: Option<String>,
-    /// Do nothing if there is a schedule of that label
+    /// Do nothing if a schedule with that label exists
     #[arg(long, requires = "label")]
     pub(crate) if_not_exists: bool,
     #[command(flatten)]
@@ -77,54 +84,57 @@ pub(crate) struct CreateScheduleArgs {
     /// Keep every version of every row between the backups
     #[arg(long)]
     pub(crate) revision_history: bool,
-    /// Only workers in this locality take part
+    /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY")]
     pub(crate) execution_locality: Option<Locality>,
     /// After a failure: retry (soon), reschedule (at the next regular time), or pause
     #[arg(long, value_name = "WHAT", default_value_t)]
     pub(crate) on_execution_failure: OnFailure,
-    /// A full is due while another is under way: start it too, skip it, or let it wait; incrementals always wait
+    /// If a full is due while another is running: start, skip or wait; incrementals always wait
     #[arg(long, value_name = "WHAT", default_value_t)]
     pub(crate) on_previous_running: OnPrevious,
-    /// Go on in a collection that has backups already
+    /// Allow a collection that already contains backups
     #[arg(long)]
     pub(crate) ignore_existing_backups: bool,
-    /// Remove old backups: everything stays restorable for this long (30d; w, d, h or min)
+    /// Remove old backups, but keep everything restorable for this long (30d; w, d, h or min)
     #[arg(long, value_name = "AGE")]
     pub(crate) keep: Option<String>,
-    /// Remove old backups: so many fulls stay, with their incrementals; with --keep both must allow it
+    /// Remove old backups, but keep this many fulls with their incrementals; with --keep, both must
+    /// allow the removal
     #[arg(long, value_name = "NUMBER")]
     pub(crate) keep_fulls: Option<u32>,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
-    /// How a key follows from the passphrase
+    /// The function that derives a key from the passphrase
     #[arg(long, value_name = "KDF", value_parser = ["argon2id", "pbkdf2-sha256"])]
     pub(crate) kdf: Option<String>,
 }
 
-/// Changes to a schedule. New keys are not read from the environment: a passphrase that happens to be there would change them unasked.
+/// Changes to a schedule. New keys are not read from the environment, where a stray passphrase
+/// would change them unintentionally.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true)
     .args(["new_passphrase_file", "new_kms", "new_kms_file"]))]
 pub(crate) struct AlterScheduleArgs {
-    /// The schedule's number, either of a pair, or its label
+    /// The schedule's number (either half of a pair), or its label
     pub(crate) schedule: String,
-    /// What people call it
+    /// A name for the schedule
     #[arg(long, group = "changes")]
     pub(crate) label: Option<String>,
-    /// When; of a pair the incrementals' cadence
+    /// When to run; for a pair, when incrementals are taken
     #[arg(long, value_name = "CRON", group = "changes")]
     pub(crate) recurring: Option<String>,
-    /// When full backups are taken, or ALWAYS, which drops the incrementals' schedule
+    /// When full backups are taken, or ALWAYS, which drops the incremental schedule
     #[arg(long, value_name = "CRON|ALWAYS", group = "changes")]
     pub(crate) full_backup: Option<String>,
-    /// The collection; repeated for stores of localities; incrementals wait for a full there
+    /// The collection; repeat for the stores of several localities. Incrementals wait until it has
+    /// a full
     #[arg(long, value_name = "URI", group = "changes")]
     pub(crate) into: Vec<String>,
     /// Whether every version of every row is kept between the backups
     #[arg(long, value_name = "true|false", group = "changes")]
     pub(crate) revision_history: Option<bool>,
-    /// Only workers in this locality take part, from the next run on; empty: all may
+    /// Use only workers in this locality, from the next run on; empty allows all
     #[arg(long, value_name = "LOCALITY", group = "changes")]
     pub(crate) execution_locality: Option<Locality>,
     #[command(flatten)]
@@ -132,16 +142,16 @@ pub(crate) struct AlterScheduleArgs {
     /// After a failure: retry, reschedule or pause
     #[arg(long, value_name = "WHAT", group = "changes")]
     pub(crate) on_execution_failure: Option<OnFailure>,
-    /// A full is due while another is under way: start, skip or wait
+    /// If a full is due while another is running: start, skip or wait
     #[arg(long, value_name = "WHAT", group = "changes")]
     pub(crate) on_previous_running: Option<OnPrevious>,
-    /// For how long everything stays restorable, or forever; from the next success on
+    /// How long everything stays restorable, or forever; applies from the next successful run
     #[arg(long, value_name = "AGE|forever", group = "changes")]
     pub(crate) keep: Option<String>,
-    /// How many fulls stay, with their incrementals; 0 takes back what was said
+    /// How many fulls to keep, with their incrementals; 0 removes this rule
     #[arg(long, value_name = "NUMBER", group = "changes")]
     pub(crate) keep_fulls: Option<u32>,
-    // All keys of the chains that begin from now on; incrementals go on with the chain that there is.
+    // The complete set of keys for future chains. Incrementals continue the existing chain.
     #[command(flatten)]
     pub(crate) keys: NewKeyArgs,
 }
@@ -154,11 +164,11 @@ mod tests {
     use holdfast_types::{Globals, JobOptions, Millis};
     use std::collections::BTreeSet;
 
-    /// Options that say what a schedule is: another one is another schedule.
+    /// Options that define a schedule. Changing one requires a new schedule.
     const FIXED: [&str; 2] = ["database", "table"];
-    /// Options of the moment in which a schedule is made.
+    /// Options that apply only when a schedule is created.
     const AT_FIRST: [&str; 3] = ["first-run", "if-not-exists", "ignore-existing-backups"];
-    /// Keys that are new to a schedule are read from files, never asked for or taken from the environment.
+    /// A schedule's new keys are read from files, never from a prompt or the environment.
     const OTHERWISE: [&str; 2] = ["passphrase", "passphrase-of-environment"];
 
     #[test]

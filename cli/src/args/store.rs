@@ -1,4 +1,4 @@
-//! What a process allows stores.
+//! Options that control a process's access to stores.
 
 use clap::Args;
 use holdfast_collection::{StoreLimit, StoreOptions};
@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use crate::text_file::read_file;
 
-/// What a process allows stores.
+/// Options that control a process's access to stores.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct StoreArgs {
-    /// The directory below which nodelocal://self/ lies; the same file system for all processes
+    /// The root directory of nodelocal://self/; must be the same file system for all processes
     #[arg(long, value_name = "DIR")]
     pub(crate) external_io_dir: Option<String>,
     /// Another directory that may hold collections once authentication is required; may be repeated
@@ -25,16 +25,17 @@ pub(crate) struct StoreArgs {
     /// management services may have; may be repeated
     #[arg(long, value_name = "IP[/BITS]")]
     pub(crate) external_io_allow_address: Vec<AddressRange>,
-    /// Refuse AUTH=implicit: no URI uses the credentials of this process's environment or machine
+    /// Refuse AUTH=implicit, so that no URI can use the credentials of this process's environment
+    /// or machine
     #[arg(long)]
     pub(crate) external_io_disable_implicit_credentials: bool,
-    /// Refuse endpoints of stores other than the providers' own
+    /// Refuse store endpoints other than the providers' own
     #[arg(long)]
     pub(crate) external_io_disable_http: bool,
-    /// Certificates, as PEM, that are trusted of stores besides those of the system
+    /// PEM certificates to trust for stores, in addition to those of the system
     #[arg(long, value_name = "FILE")]
     pub(crate) store_ca: Option<String>,
-    /// The most that this process asks of all stores of a kind in a second; may be repeated
+    /// This process's maximum rate per second across all stores of one kind; may be repeated
     #[arg(long, value_name = "s3:write=50MiB")]
     pub(crate) store_limit: Vec<StoreLimit>,
 }
@@ -52,7 +53,7 @@ impl StoreArgs {
         }
     }
 
-    /// The same as stores take it.
+    /// Converts the arguments to store options.
     pub(crate) async fn options(&self, env: &Env) -> Result<StoreOptions, Fault> {
         let certificates: Option<Arc<[u8]>> = match self.store_ca.clone() {
             None => None,

@@ -1,4 +1,4 @@
-//! Times on the command line. Those without an offset are in the time zone of this machine.
+//! Times on the command line. A time without an offset is in this machine's time zone.
 
 use holdfast_client::Zone;
 use holdfast_env::{Clock, SystemClock};
@@ -8,7 +8,7 @@ fn now() -> Timestamp {
     SystemClock::new().now()
 }
 
-/// Reads a time to go back to. A time of day is the last one.
+/// Parses an as-of time. A time of day means its most recent occurrence.
 pub(super) fn as_of(text: &str) -> Result<AsOf, Fault> {
     let (zone, now) = (Zone::of_machine(), now());
     match zone.last_shown(text, now)? {
@@ -17,12 +17,12 @@ pub(super) fn as_of(text: &str) -> Result<AsOf, Fault> {
     }
 }
 
-/// Reads how old backups are that expire: an age or a time.
+/// Parses the cutoff for expiry: an age or a time.
 pub(super) fn older_than(text: &str) -> Result<String, Fault> {
     Zone::of_machine().older_than(text, now())
 }
 
-/// Reads an age.
+/// Parses an age.
 pub(super) fn age(text: &str) -> Result<Millis, Fault> {
     let age = Age::read(text)?;
     age.map(|Age(age)| age).ok_or_else(|| {
@@ -44,7 +44,7 @@ pub(super) fn since(text: &str) -> Result<String, Fault> {
         .ok_or_else(|| Fault::new(ErrorCode::InvalidArgument, message))
 }
 
-/// Reads when a schedule runs first.
+/// Parses the time of a schedule's first run.
 pub(super) fn first_run(text: &str) -> Result<String, Fault> {
     Zone::of_machine().first_run(text, now())
 }

@@ -2,12 +2,13 @@
 
 use clap::{Args, Subcommand};
 
-/// Whose password, and where it is.
+/// A user, and where to read the password from.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UserArgs {
-    /// The user's name, as clients write it: lower case and upper case differ
+    /// The user's name, as clients send it; case-sensitive
     pub(crate) name: String,
-    /// A file whose first line is the password; `-` reads it from standard input. Asked for on the terminal if left out
+    /// A file whose first line is the password; `-` reads it from standard input. If omitted, you
+    /// are prompted on the terminal
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<String>,
 }
@@ -25,10 +26,10 @@ pub(crate) enum UserCommand {
         /// The user's name
         name: String,
     },
-    /// All users
+    /// List all users
     #[command(alias = "ls")]
     List,
-    /// One user, or all
+    /// Show one user, or all
     Show {
         /// The user's name
         name: Option<String>,

@@ -1,6 +1,8 @@
-//! Statements on the command line: `backup shop INTO /backups/shop`, `restore FROM /backups/shop TO postgres://…`.
+//! Statements on the command line: `backup shop INTO /backups/shop`, `restore FROM /backups/shop TO
+//! postgres://…`.
 //!
-//! Keywords may be left out where a word can mean one thing only: an address is a server, a path or a URI is a collection.
+//! Keywords are optional where a word is unambiguous: an address is a server, and a path or a URI
+//! is a collection.
 
 use holdfast_collection::is_full_subdir;
 use holdfast_types::{ErrorCode, Fault};
@@ -12,7 +14,7 @@ use crate::server_address::is_server_address;
 /// The source of a backup, and its collection.
 pub(crate) type BackupOperands = (Option<String>, Option<String>);
 
-/// The URI of a collection's default store, and those of others.
+/// The URI of a collection's default store, and the URIs of its other stores.
 pub(crate) type StoreUris = (String, Vec<String>);
 
 /// The keyword before an operand.
@@ -33,7 +35,8 @@ impl OperandKeyword {
     }
 }
 
-/// The words, each with the keyword before it. A name may be spelt like a keyword: one that another keyword follows is a name.
+/// Pairs each operand with the keyword before it. A word that is spelt like a keyword counts as a
+/// name if another keyword follows it.
 fn clauses(words: &[String]) -> Result<Vec<(Option<OperandKeyword>, &str)>, Fault> {
     let mut clauses = Vec::new();
     let mut rest = words;
@@ -57,7 +60,7 @@ fn malformed(what: &str) -> Fault {
     Fault::new(ErrorCode::InvalidArgument, what)
 }
 
-/// Takes a word for what it means; a second one for the same is an error.
+/// Stores `word` in `part`. Fails if `part` is already set.
 fn put(part: &mut Option<String>, word: &str, what: &str) -> Result<(), Fault> {
     match part.replace(word.to_owned()) {
         None => Ok(()),
@@ -65,7 +68,7 @@ fn put(part: &mut Option<String>, word: &str, what: &str) -> Result<(), Fault> {
     }
 }
 
-/// Reads `[SOURCE] [INTO COLLECTION]`.
+/// Parses `[SOURCE] [INTO COLLECTION]`.
 pub(crate) fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
     const FORM: &str =
         "write SOURCE INTO COLLECTION: postgres://postgres@localhost/shop INTO /backups/shop";
@@ -73,7 +76,7 @@ pub(crate) fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
     for (keyword, word) in clauses(words).map_err(|fault| fault.hint(FORM))? {
         let is_into = match keyword {
             Some(keyword) => keyword == OperandKeyword::Into,
-            // After the address of a server nothing but a directory can come.
+            // Only a directory can follow a server address.
             None => is_collection(word) || source.as_deref().is_some_and(is_server_address),
         };
         match is_into {
@@ -88,20 +91,21 @@ pub(crate) fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
 /// The positional arguments of a restore.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct RestoreOperands {
-    /// What is restored: a database, or a table with its database.
+    /// The database to restore, or a table qualified by its database.
     pub(crate) what: Option<String>,
     /// The chain.
     pub(crate) subdir: Option<String>,
     /// The collection.
     pub(crate) from: Option<String>,
-    /// Whether `FROM` stands before it: then everything in it is meant, unless something is named.
+    /// Whether `FROM` precedes the collection. If so, everything in it is restored unless an object
+    /// is named.
     pub(crate) says_from: bool,
-    /// What is written.
+    /// The target of the restore.
     pub(crate) to: Option<String>,
 }
 
 impl RestoreOperands {
-    /// Reads `[DATABASE] [FROM] COLLECTION [SUBDIR] [TO SERVER]`.
+    /// Parses `[DATABASE] [FROM] COLLECTION [SUBDIR] [TO SERVER]`.
     pub(crate) fn read(words: &[String]) -> Result<Self, Fault> {
         const FORM: &str = "write FROM COLLECTION TO SERVER: FROM /backups/shop TO postgres://postgres@localhost/shop";
         let mut read = Self::default();
@@ -127,7 +131,7 @@ fn is_subdir(word: &str) -> bool {
     is_full_subdir(word) || word.eq_ignore_ascii_case("latest")
 }
 
-/// Reads `[FROM] COLLECTION`.
+/// Parses `[FROM] COLLECTION`.
 pub(crate) fn read_collection(words: &[String]) -> Result<Option<String>, Fault> {
     let mut collection = None;
     for (_, word) in clauses(words)? {
@@ -136,7 +140,8 @@ pub(crate) fn read_collection(words: &[String]) -> Result<Option<String>, Fault>
     Ok(collection)
 }
 
-/// All stores of a collection: that of the statement, and those of options. At least one must be there.
+/// Returns all stores of a collection: the positional one, then those from options. Fails if there
+/// is none.
 pub(crate) fn stores(
     options: Vec<CollectionArg>,
     word: Option<String>,
@@ -151,7 +156,7 @@ pub(crate) fn stores(
     }
 }
 
-/// The URI of the default store, which is the first one, and the others.
+/// Splits the URIs into the default store, which comes first, and the others.
 pub(crate) fn first_and_others(uris: Vec<String>) -> StoreUris {
     let mut uris = uris.into_iter();
     (uris.next().unwrap_or_default(), uris.collect())
@@ -182,7 +187,7 @@ mod tests {
             ("postgres://h/shop shops", "postgres://h/shop", "shops"),
             ("postgres://h/shop INTO to", "postgres://h/shop", "to"),
             ("dbname=shop INTO ./b", "dbname=shop", "./b"),
-            // Sources may be called so.
+            // Keywords are valid source names.
             ("to INTO u", "to", "u"),
             ("from INTO u", "from", "u"),
             ("into INTO u", "into", "u"),

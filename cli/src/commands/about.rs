@@ -26,12 +26,12 @@ pub(super) fn version(context: &Context) -> Exit {
 pub(super) fn completions(shell: clap_complete::Shell) -> Exit {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "holdfast", &mut script);
-    // A reader that went away is no error.
+    // A closed pipe is not an error.
     let _ = std::io::Write::write_all(&mut std::io::stdout().lock(), &script);
     Exit::Ok
 }
 
-/// Writes a page for the program and for each of its commands.
+/// Writes a manual page for the program and for each of its commands.
 pub(super) async fn man(context: &Context, directory: String) -> Result<Exit, Fault> {
     let into = directory.clone();
     let written = context.env.blocking(move || {

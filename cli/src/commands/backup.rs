@@ -25,9 +25,9 @@ use crate::views::StoredView;
 /// The source of a backup: a registered one, or a server by its address.
 #[derive(Debug)]
 enum BackupSource {
-    /// A registered source, by the cluster.
+    /// A registered source, which the cluster backs up.
     Registered(String),
-    /// A server, by this process: the database that its address names, or all.
+    /// A server that this process backs up: the database that its address names, or all databases.
     Server { address: RawAddress, is_whole: bool },
 }
 
@@ -44,7 +44,7 @@ impl BackupSource {
             }),
             (Some(_), Some(_)) => Err(invalid("the source is given twice")),
             (None, Some(name)) if !name.is_empty() => Ok(Self::Registered(name)),
-            // A shell makes an empty word of a variable that is not set.
+            // A shell expands an unset variable to an empty word.
             (None, _) => Err(invalid("the source is missing")
                 .hint("name a server, postgres://ROLE@HOST/DATABASE, or a registered source")),
         }
@@ -87,7 +87,8 @@ pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<
     }
 }
 
-/// `backup list /backups/shop` is a question about a collection, and no backup of a source called `list`.
+/// Rejects lines such as `backup list /backups/shop`, which mean `backups list` and not a backup of
+/// a source called `list`.
 fn refuse_question(words: &[String]) -> Result<(), Fault> {
     let [command, collection] = words else {
         return Ok(());
@@ -138,7 +139,7 @@ async fn run_by_cluster(
     follow_to_end(context, &api, job).await
 }
 
-/// The same job in this process.
+/// Runs the backup in this process.
 async fn run_here(
     context: &Context,
     mut arguments: BackupArgs,
@@ -156,7 +157,7 @@ async fn run_here(
     let mut job = vec!["backup", server.job_key.as_str(), place.as_str()];
     if let (false, Some(database)) = (is_whole, &server.database) {
         narrow(&mut arguments.target, database);
-        // A job of the whole server that was cut short is another one.
+        // Keep this job distinct from an interrupted backup of the whole server.
         job.push(database);
     }
     let mut one_shot = OneShot::start(context, &arguments.one_shot, &job).await?;
@@ -177,7 +178,8 @@ async fn run_here(
     done
 }
 
-/// Says how a chain that was started before goes on, and how it ends: until then the server keeps its log.
+/// Explains how to continue or end a chain that was started earlier. The server retains its log
+/// until that chain ends.
 async fn tell_chain_before(context: &Context, cluster: &LocalCluster) {
     let (status, tag) = (
         cluster.api().cluster_status().await,
@@ -197,7 +199,8 @@ async fn tell_chain_before(context: &Context, cluster: &LocalCluster) {
     }
 }
 
-/// Of an address in the place of a source its database is meant, and tables are named in it.
+/// Narrows the target to the database in a server address, and qualifies table names with that
+/// database.
 fn narrow(target: &mut TargetArgs, database: &str) {
     if target.database.is_empty() && target.table.is_empty() {
         target.database.push(database.to_owned());
@@ -252,7 +255,8 @@ async fn back_up(
     Ok(report_stored(context, job, stored))
 }
 
-/// Why no incremental can follow, with the command for a full backup that one can. Only the state of this command knows the chains that it has started.
+/// Explains why no incremental can follow, and adds the command that starts a chain. Only this
+/// command's state directory records the chains that it has started.
 async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
     let request = v1::ListJobsRequest {
         all: true,
@@ -275,7 +279,8 @@ async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
     fault.hint(hint)
 }
 
-/// Says which databases are backed up where the address may have been meant otherwise.
+/// Reports which databases are backed up, in cases where the user may have meant something else by
+/// the address.
 async fn tell_databases(context: &Context, opened: &OpenServer, arguments: &BackupArgs) {
     let (target, excluded) = (
         &arguments.target,
@@ -287,14 +292,15 @@ async fn tell_databases(context: &Context, opened: &OpenServer, arguments: &Back
     if !is_whole && !is_maintenance {
         return;
     }
-    // What is wrong with the server is the backup's to say.
+    // Ignore errors here. The backup itself reports problems with the server.
     let databases = opened.databases().await.unwrap_or_default();
     let (count, list) = (databases.len(), databases.join(", "));
     if count < 2 {
         return;
     }
     if is_maintenance {
-        // Hardly what was meant, and a script must not take it for a backup of the server.
+        // This is unlikely to be intended, and a script must not mistake it for a backup of the
+        // whole server.
         return context.output.warning(&format!(
             "only database {MAINTENANCE} is backed up, of {count}: {list}; all: leave the database out of the address"
         ));
@@ -309,7 +315,7 @@ async fn tell_databases(context: &Context, opened: &OpenServer, arguments: &Back
     context.output.note(note);
 }
 
-/// Tells of an accepted job: the result itself if nobody waits for it, otherwise a note.
+/// Reports an accepted job: as the command's result with `detach`, otherwise as a note.
 pub(super) fn announce(context: &Context, submitted: v1::SubmitJobResponse, detach: bool) {
     tell_notes(context, &submitted);
     let view = crate::views::SubmittedView(submitted);
@@ -320,7 +326,7 @@ pub(super) fn announce(context: &Context, submitted: v1::SubmitJobResponse, deta
     }
 }
 
-/// Tells what is to be known of a job before it begins.
+/// Prints the notes that came with the acceptance of a job.
 pub(super) fn tell_notes(context: &Context, submitted: &v1::SubmitJobResponse) {
     for note in &submitted.notes {
         context.output.note(note);

@@ -36,7 +36,7 @@ pub(super) async fn run(context: &Context, arguments: BackupsArgs) -> Result<Exi
     }
 }
 
-/// The list of a collection's backups.
+/// Lists a collection's backups.
 pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit, Fault> {
     answer(context, BackupsCommand::List(arguments)).await
 }
@@ -68,14 +68,14 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
     result
 }
 
-/// The collection that the cluster's schedules write to.
+/// Returns the collection that the cluster's schedules write to.
 async fn known_collection(context: &Context) -> Result<Vec<CollectionArg>, Fault> {
     let (api, all) = (context.client()?, v1::Target::default());
     let stores = find_collection(context, &api, &all, None, None).await?;
     Ok(stores.into_iter().map(CollectionArg::from).collect())
 }
 
-/// All stores of the collection that a command is about; none if it does not say.
+/// Returns all stores of the command's collection, or none if the command names no collection.
 fn collection_of(command: &BackupsCommand) -> Vec<CollectionArg> {
     let with = |first: Option<&CollectionArg>, others: &[CollectionArg]| {
         let first = first.into_iter();
@@ -109,7 +109,8 @@ async fn ask(
             };
             let mut list = api.api().list_backups(request).await?;
             if matches!(api, CollectionApi::Here(_)) {
-                // This process knows neither the schedules nor the cluster that may keep a chain.
+                // This process has no information on the schedules or the cluster that may retain a
+                // chain.
                 list.chains.iter_mut().for_each(|chain| chain.kept.clear());
             }
             let view = ChainsView(list);

@@ -1,4 +1,5 @@
-//! `holdfast bench`: what this machine gives. Figures are ratios against the plainest way to do the same, or against a limit.
+//! `holdfast bench`: benchmarks of this machine. Results are ratios against the simplest way to do
+//! the same work, or against a limit.
 
 mod cluster;
 mod copy;
@@ -85,7 +86,7 @@ pub(super) async fn run(context: &Context, command: BenchCommand) -> Result<Exit
     }
 }
 
-/// A directory that is removed in the end, in the given one.
+/// Creates a temporary directory in `parent`, which is removed on drop.
 fn scratch(parent: Option<String>) -> Result<TempDir, Fault> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("holdfast-bench-");
@@ -96,7 +97,7 @@ fn scratch(parent: Option<String>) -> Result<TempDir, Fault> {
     .map_err(|error| broken("make a directory for the data", &error))
 }
 
-/// Something of this machine does not work.
+/// Builds the error for a failed operation on this machine.
 fn broken(what: &str, error: &dyn Display) -> Fault {
     Fault::new(ErrorCode::Unavailable, format!("cannot {what}: {error}"))
 }

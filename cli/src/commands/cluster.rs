@@ -22,7 +22,7 @@ struct KeyFileView {
     key_file: String,
 }
 
-/// A collection, which needs no preparation.
+/// The result of `init` for a collection, which needs no preparation.
 #[derive(Serialize)]
 struct CollectionView {
     collection: String,
@@ -82,7 +82,8 @@ pub(super) async fn init(context: &Context, arguments: InitArgs) -> Result<Exit,
     Ok(Exit::Ok)
 }
 
-/// Makes a key file; one that is there is kept and refused, for a lost key makes span bounds in the ledger unreadable.
+/// Creates a key file. Refuses to overwrite an existing one, because losing the key makes the span
+/// bounds in the ledger unreadable.
 async fn make_key(context: &Context, path: String) -> Result<Exit, Fault> {
     let env = context.env.clone();
     let file = path.clone();

@@ -1,4 +1,5 @@
-//! `holdfast cluster-key`: changes the key file in three steps, each only when the cluster is ready.
+//! `holdfast cluster-key`: changes the key file in three steps, each only when the cluster is
+//! ready.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Disk;

@@ -27,7 +27,7 @@ pub(super) fn run(context: &Context, command: ConfigCommand) -> Result<Exit, Fau
     })
 }
 
-/// What `holdfast start` would say of the file, given nothing else.
+/// Returns the errors that `holdfast start` would report for this file, without other arguments.
 fn check(file: ConfigFile) -> Vec<ConfigError> {
     let nothing_else = ["holdfast", "start"].map(OsString::from);
     let cli = match file.complete(&nothing_else, |_| false) {

@@ -39,7 +39,7 @@ pub(super) async fn run(context: &Context, command: ConnectionCommand) -> Result
     Ok(Exit::Ok)
 }
 
-/// One connection, or all if the name is empty.
+/// Shows one connection, or all if the name is empty.
 async fn show(context: &Context, api: &dyn ControlApi, name: &str) -> Result<(), Fault> {
     let found = api.list_connections(name).await?;
     let view = ConnectionsView::from(found.connections);
@@ -68,7 +68,8 @@ async fn put(
     Ok(())
 }
 
-/// Shows what the workers found. That one cannot use the store is an error, so that scripts see it.
+/// Shows the workers' findings. Exits with an error if any worker cannot use the store, so that
+/// scripts notice.
 async fn check(
     context: &Context,
     api: &dyn ControlApi,
@@ -94,7 +95,7 @@ async fn check(
     })
 }
 
-/// The URI of one store, for the cluster.
+/// Returns the URI of one store, in the form to send to the cluster.
 fn only_uri(context: &Context, store: CollectionArg) -> Result<String, Fault> {
     Ok(first_and_others(context.cluster_uris(&[store])?).0)
 }

@@ -13,7 +13,7 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
     let health = match asked {
         Ok(health) => health,
         Err(fault) if arguments.nagios => {
-            // A plugin speaks on stdout, and what it cannot reach is critical.
+            // A plugin reports on stdout, and an unreachable cluster is critical.
             let view = HealthView::unreachable(&fault);
             context.output.result(&view, || view.line());
             return Ok(Exit::of_plugin(Some(Level::Critical)));

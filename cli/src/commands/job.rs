@@ -50,7 +50,8 @@ pub(super) async fn run(context: &Context, command: JobCommand) -> Result<Exit, 
     }
 }
 
-/// The numbers of schedules that are named by number or label. One that was dropped still has its jobs.
+/// Resolves schedule numbers or labels to numbers. A number is not checked, because a dropped
+/// schedule still has its jobs.
 async fn schedule_ids(api: &GrpcClient, names: &[String]) -> Result<Vec<u64>, Fault> {
     let mut ids = Vec::new();
     for name in names {
@@ -84,7 +85,7 @@ async fn list(
     Ok(Exit::Ok)
 }
 
-/// A watch for machines: a line of JSON for every change.
+/// Watches a job in machine-readable form, with one line of JSON per change.
 async fn lines(context: &Context, api: &GrpcClient, job: u64) -> Result<Exit, Fault> {
     let mut stream = api.watch_job(job).await?;
     let mut exit = Exit::Failed;
@@ -121,7 +122,7 @@ async fn control(
     let Some(job) = follow(context, api, job, until).await? else {
         return Ok(detached(context, job));
     };
-    // A cancelled job that was to be cancelled is a success.
+    // A cancelled job counts as success if cancellation was requested.
     let was_requested = verb == "cancel" && job.state == JobState::Canceled.as_str();
     let exit = report(context, job);
     Ok(if was_requested { Exit::Ok } else { exit })

@@ -1,4 +1,4 @@
-//! Where backups are, as the cluster knows: for commands that name no collection.
+//! Finds a collection through the cluster, for commands that do not name one.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{AsOf, ErrorCode, Fault, TableName, Target, Timestamp};
@@ -7,20 +7,21 @@ use super::typed_collection;
 use crate::context::Context;
 use crate::typed_line;
 
-/// A collection that holds backups of what is asked for.
+/// A collection that contains backups of the requested target.
 #[derive(Debug, PartialEq, Eq)]
 struct BackupLocation {
     /// Its stores, the default one first.
     stores: Vec<String>,
-    /// Who writes to it, for people.
+    /// A human-readable description of what writes to the collection.
     writer: String,
 }
 
-/// Finds the collection in which a cluster has backups of a target, and says which it is. Those of schedules come first. `option` is what a command takes a
-/// collection with.
+/// Finds the collection in which the cluster has backups of a target, and prints its name.
+/// Collections of schedules take precedence. `option` is the flag with which the command accepts a
+/// collection.
 ///
 /// # Errors
-/// `NotFound` if there is none, `InvalidArgument` with a command for each if there are several.
+/// `NotFound` if there is none. `InvalidArgument` if there are several, with a command for each.
 pub(super) async fn find_collection(
     context: &Context,
     api: &dyn ControlApi,
@@ -111,7 +112,8 @@ fn of_sources(listed: v1::ListSourcesResponse, target: &v1::Target) -> Vec<Backu
     known
 }
 
-/// Whether backups of one target have all that another names. Names without a database may be in any.
+/// Returns whether backups of `held` include everything that `wanted` names. A name without a
+/// database may be in any database.
 fn covers(held: Option<&v1::Target>, wanted: &v1::Target) -> bool {
     let parse = |name: &String| name.parse::<TableName>().ok();
     let held = match held {
@@ -128,7 +130,8 @@ fn covers(held: Option<&v1::Target>, wanted: &v1::Target) -> bool {
     wanted.all(|name| held.covers(&name))
 }
 
-/// Whether a chain of a collection goes on around an instant. One that cannot be read has nothing to give.
+/// Returns whether a chain of the collection covers an instant. An unreadable collection covers
+/// nothing.
 async fn covers_instant(api: &dyn ControlApi, known: &BackupLocation, at: Timestamp) -> bool {
     let request = v1::ListBackupsRequest {
         collection: known.stores.first().cloned().unwrap_or_default(),

@@ -18,7 +18,7 @@ use crate::roles::{self, MemberRole, Security, StartedView};
 use crate::rows::RowCursor;
 use crate::views::readable;
 
-/// What a change was committed at.
+/// The commit position of a change.
 #[derive(Serialize)]
 struct CommittedView {
     position: String,
@@ -308,7 +308,7 @@ impl MemberStatusView {
     }
 }
 
-/// Bytes as text; what is not UTF-8 is shown as such.
+/// Converts bytes to text, with replacement characters for invalid UTF-8.
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

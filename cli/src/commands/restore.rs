@@ -27,11 +27,11 @@ use crate::server_identity::LOCAL_SOURCE;
 use crate::typed_line::without_secrets;
 use crate::views::DryRunView;
 
-/// What to do without a cluster.
+/// The hint on how to restore without a cluster.
 const WAY_OUT: &str =
     "to restore without a cluster, name the server: --to postgres://ROLE@HOST/DATABASE";
 
-/// The chain that is meant unless another one is named.
+/// The default chain.
 const LATEST: &str = "LATEST";
 
 /// The arguments of a restore command.
@@ -39,9 +39,9 @@ struct RestoreInvocation {
     arguments: RestoreArgs,
     encryption: Option<v1::EncryptionKeys>,
     from: StoreUris,
-    /// How many seconds the clock of whoever asks is ahead of UTC at the restored instant.
+    /// The user's UTC offset at the restored instant, in seconds ahead of UTC.
     utc_offset: i32,
-    /// The collection as it was typed, if nothing says that all of it is meant: no `FROM` stands before it.
+    /// The collection as typed, if no `FROM` precedes it to select its whole content.
     open: Option<String>,
 }
 
@@ -97,7 +97,7 @@ fn is_named(target: &TargetArgs) -> bool {
     !target.database.is_empty() || !target.table.is_empty()
 }
 
-/// The collection that the cluster has backups of it in, where the command names none.
+/// Asks the cluster for the collection with backups of the target, if the command names none.
 async fn find_from(context: &Context, arguments: &RestoreArgs) -> Result<Vec<String>, Fault> {
     let without_cluster = |fault| context.with_way_out(fault, WAY_OUT);
     let api = context.client().map_err(without_cluster)?;
@@ -109,7 +109,7 @@ async fn find_from(context: &Context, arguments: &RestoreArgs) -> Result<Vec<Str
     finding.await.map_err(without_cluster)
 }
 
-/// Takes what is restored, and from which chain, from the words of the statement.
+/// Takes the target and the chain from the positional arguments.
 fn name_target(
     arguments: &mut RestoreArgs,
     what: Option<String>,
@@ -132,7 +132,7 @@ fn name_target(
     }
 }
 
-/// The server that is written, if one is named by its address.
+/// Returns the destination server, if it is given by its address.
 fn server_of(
     arguments: &mut RestoreArgs,
     word: Option<String>,
@@ -178,7 +178,8 @@ async fn run_by_cluster(context: &Context, mut request: RestoreInvocation) -> Re
     follow_to_end(context, &api, job).await
 }
 
-/// Shows what the restore would make of every object. Something that stands in the way is an error, so that scripts see it.
+/// Shows what the restore would do with each object. Exits with an error if anything blocks the
+/// restore, so that scripts notice.
 async fn look(
     context: &Context,
     api: &dyn ControlApi,
@@ -193,7 +194,7 @@ async fn look(
     }
 }
 
-/// The restore of one server's backup onto one server, in this process.
+/// Restores one server's backup to one server, in this process.
 async fn run_here(
     context: &Context,
     request: RestoreInvocation,
@@ -201,7 +202,7 @@ async fn run_here(
 ) -> Result<Exit, Fault> {
     let one_shot = &request.arguments.one_shot;
     if request.arguments.dry_run {
-        // Without a job: its state goes with the process.
+        // A dry run has no job, so its state need not outlive the process.
         let one_shot = OneShot::start_anew(context, one_shot).await?;
         let looked = Box::pin(look_here(context, &one_shot, request, server)).await;
         one_shot.abandon(context).await;
@@ -252,7 +253,8 @@ async fn look_here(
     look(context, api, request.onto(source)?).await
 }
 
-/// The same job, run by a cluster of one that lives in this process for as long as the job.
+/// Runs the restore in a single-node cluster that lives in this process for the duration of the
+/// job.
 async fn run_local(context: &Context, request: RestoreInvocation) -> Result<Exit, Fault> {
     let arguments = &request.arguments;
     let password = arguments.one_shot.password.as_ref();
@@ -279,7 +281,7 @@ async fn run_local(context: &Context, request: RestoreInvocation) -> Result<Exit
 }
 
 impl RestoreInvocation {
-    /// What is asked of a chain before it is restored.
+    /// Builds the request that describes a chain before it is restored.
     fn chain(&self, subdir: &str) -> v1::ShowBackupRequest {
         v1::ShowBackupRequest {
             collection: self.from.0.clone(),
@@ -292,7 +294,8 @@ impl RestoreInvocation {
         }
     }
 
-    /// The member that is restored: the one that was chosen, or the only one there is. What it is restored onto goes by its name.
+    /// Returns the member to restore: the chosen one, or the only one in the backup. The
+    /// destination is registered under that name.
     async fn member(&self, api: &dyn ControlApi) -> Result<String, Fault> {
         match self.arguments.only.as_slice() {
             [] => {}
@@ -324,7 +327,7 @@ impl RestoreInvocation {
         }
     }
 
-    /// The request with the source that is written.
+    /// Builds the request with `source` as its destination.
     fn onto(self, source: String) -> Result<v1::SubmitRestoreRequest, Fault> {
         Ok(v1::SubmitRestoreRequest {
             into_source: source,

@@ -68,7 +68,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let found = named(&api, &arguments.schedule).await?;
             let changed = api
                 .alter_schedule(v1::AlterScheduleRequest {
-                    // Either of a pair stands for both.
+                    // Either schedule of a pair identifies both.
                     schedule: found.first().map_or(0, |it| it.id),
                     encryption,
                     ..alter(context, *arguments)?
@@ -86,7 +86,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
     let found = named(&api, &name).await?;
     let chosen: Vec<&v1::Schedule> = match verb {
         "run" => schedule_to_run(&found).into_iter().collect(),
-        // The fulls' schedule takes the incrementals' along.
+        // Dropping the full schedule also drops the incremental one.
         "drop" => found.last().into_iter().collect(),
         _ => found.iter().collect(),
     };
@@ -109,7 +109,8 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
     Ok(Exit::Ok)
 }
 
-/// The schedule of this number, or those of this label: one or a pair, of which the incrementals come first.
+/// Returns the schedule with this number, or those with this label: one, or a pair with the
+/// incremental schedule first.
 async fn named(api: &dyn ControlApi, name: &str) -> Result<Vec<v1::Schedule>, Fault> {
     find_schedules(api.list_schedules().await?.schedules, name)
 }

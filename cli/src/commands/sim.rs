@@ -1,5 +1,5 @@
-//! `holdfast sim`: the simulator is a binary of its own, because it overrides the C library's clock and randomness, which must not
-//! be linkable into the product.
+//! `holdfast sim`. The simulator is a separate binary because it overrides the C library's clock
+//! and randomness. Those overrides must not be linkable into the product.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::ffi::OsString;

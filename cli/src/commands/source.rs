@@ -33,7 +33,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
         } => {
             let mut members = members_of(context, &source)?;
             match clear_passwords {
-                // PGPASSWORD may be there for something else.
+                // PGPASSWORD may be set for another purpose.
                 true => members.iter_mut().for_each(|it| it.server.password = None),
                 false => keep_passwords(context, &api, &source.name, &mut members).await?,
             }
@@ -70,7 +70,8 @@ async fn list(context: &Context, api: &dyn ControlApi, name: Option<String>) -> 
     Ok(())
 }
 
-/// Shows what the members say. Something that blocks, or a member that cannot be looked at, is an error, so that scripts see it.
+/// Shows the findings for the members. Exits with an error if a finding blocks backups or a member
+/// cannot be checked, so that scripts notice.
 async fn check(
     context: &Context,
     api: &dyn ControlApi,
@@ -92,7 +93,8 @@ async fn check(
     }
 }
 
-/// Leaves a member the password that the cluster has for its server and role: one that only stands in a file of this machine does not take its place.
+/// Keeps the password that the cluster has stored for a member's server and role. A password that
+/// only comes from a file on this machine does not replace it.
 async fn keep_passwords(
     context: &Context,
     api: &dyn ControlApi,
@@ -126,7 +128,7 @@ async fn keep_passwords(
     Ok(())
 }
 
-/// Whether two addresses lead to the same server and role.
+/// Returns whether two addresses have the same server and role.
 fn is_same_login(one: &str, other: &str) -> bool {
     let login = |address: &str| {
         let dsn: Dsn = address.parse().ok()?;
@@ -135,7 +137,7 @@ fn is_same_login(one: &str, other: &str) -> bool {
     login(one).is_some_and(|one| login(other) == Some(one))
 }
 
-/// Says of registered members what this machine gave that matters elsewhere.
+/// Reports the settings of registered members that came from this machine but matter elsewhere.
 fn tell_origins(context: &Context, members: &[MemberAddress]) {
     for member in members {
         let (name, server) = (&member.name, &member.server);

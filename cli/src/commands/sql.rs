@@ -14,7 +14,7 @@ use crate::exit::Exit;
 use crate::follow::exit_of;
 use crate::output::Table;
 
-/// The longest text that is read from stdin, in bytes: what the wire takes too.
+/// The maximum length of the text read from stdin, in bytes. The wire protocol has the same limit.
 const MAX_TEXT: u64 = 1 << 20;
 
 pub(super) async fn run(
@@ -56,7 +56,7 @@ pub(super) async fn run(
                 context.output.error(&fault);
                 Ok(Exit::Interrupted)
             }
-            // What failed is a job: statements end with the first one that does.
+            // A job failed. Execution stops at the first failed job.
             Err(fault) if !matches!(of_jobs, Exit::Ok | Exit::Problems) => {
                 context.output.error(&fault);
                 Ok(of_jobs)
@@ -67,7 +67,8 @@ pub(super) async fn run(
     }
 }
 
-/// The exit code of several jobs, after one more has ended: that of the worst, and a failed one is the last.
+/// Updates the combined exit code after another job has ended. The worst result wins, and a failed
+/// job is always the last.
 fn with_job(before: Exit, job: Exit) -> Exit {
     match job {
         Exit::Ok => before,
@@ -110,7 +111,7 @@ fn show(context: &Context, event: SqlEvent) {
             value.insert("done".to_owned(), Value::String(tag.clone()));
             output.item(&value, || tag);
         }
-        // The exit code tells of it, and notices have told of its problems.
+        // The exit code reports the outcome, and notices have already reported the job's problems.
         SqlEvent::JobEnded(_) => {}
         SqlEvent::Rows { columns, rows } if output.is_json() => {
             for row in rows {

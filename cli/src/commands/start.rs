@@ -17,9 +17,9 @@ use crate::roles::{
     StartedView, WorkerRole,
 };
 
-/// Between two attempts to register the member of a cluster of one.
+/// The interval between attempts to register a member with a single-node cluster.
 const REGISTER_AGAIN: Duration = Duration::from_millis(100);
-/// How often it is attempted: a cluster of one elects itself within a second or two.
+/// The maximum number of attempts. A single-node cluster elects itself within a second or two.
 const REGISTER_ATTEMPTS: u32 = 100;
 
 /// The roles that run in this process.
@@ -58,7 +58,7 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
     ended.map(|()| Exit::Ok)
 }
 
-/// Refuses what cannot be started, before anything is.
+/// Validates the arguments before anything is started.
 pub(super) fn check(arguments: &StartArgs) -> Result<(), Fault> {
     let has_coordinator = arguments.single || arguments.role != NodeRole::Worker;
     if has_coordinator {
@@ -161,7 +161,7 @@ async fn start(
     Ok(())
 }
 
-/// How SQL is spoken, if it is.
+/// Returns the options of the SQL server, if it is enabled.
 fn sql_options(arguments: &StartArgs) -> Option<SqlOptions> {
     let access = Access {
         trusts_loopback: arguments.sql_trust_loopback,
@@ -187,7 +187,8 @@ fn data_dir(arguments: &StartArgs) -> Result<String, Fault> {
     })
 }
 
-/// The name of the worker: as given, or with a coordinator in the process after that one's number.
+/// Returns the worker's name: as given, or else derived from the number of this process's
+/// coordinator.
 fn worker_id(arguments: &StartArgs) -> Result<WorkerId, Fault> {
     match &arguments.worker_id {
         Some(id) => Ok(id.clone()),
@@ -195,14 +196,15 @@ fn worker_id(arguments: &StartArgs) -> Result<WorkerId, Fault> {
     }
 }
 
-/// Where the worker's files go, if that was said.
+/// Returns the worker's scratch directory, if the arguments determine one.
 fn work_dir(arguments: &StartArgs) -> Option<String> {
     let below = arguments.data_dir.as_ref();
     let given = arguments.work_dir.clone();
     given.or_else(|| below.map(|directory| format!("{directory}/work")))
 }
 
-/// The key file: as given, or with `--single` one in the data directory, made if it is not there.
+/// Returns the key file: as given, or with `--single` one in the data directory, which is created
+/// if it is missing.
 async fn key_file(env: &Env, arguments: &StartArgs) -> Result<String, Fault> {
     if let Some(path) = &arguments.key_file {
         return Ok(path.clone());
@@ -226,7 +228,8 @@ fn no_key() -> Fault {
     .hint("give the file that the cluster's other processes have with --key-file; for a new cluster, make it with `holdfast init --key-file FILE`")
 }
 
-/// Registers the members of a cluster of one as sources. One that is registered may have another port now.
+/// Registers the members of a single-node cluster as sources. A member that is already registered
+/// may have a different port now.
 async fn register(running: &RunningRoles, arguments: &StartArgs) -> Result<(), Fault> {
     let Some(coordinator) = &running.coordinator else {
         return Ok(());
@@ -260,7 +263,7 @@ async fn register_one(
         };
         match registered {
             Ok(()) => return Ok(()),
-            // The cluster of one is still electing itself; registering is safe to repeat.
+            // The single-node cluster is still electing itself. Registration is idempotent.
             Err(fault) if fault.is_retryable() => tokio::time::sleep(REGISTER_AGAIN).await,
             Err(fault) => return Err(fault),
         }
@@ -271,7 +274,7 @@ async fn register_one(
     ))
 }
 
-/// Gives a registered member the address that it has now.
+/// Updates a registered member to its current address.
 async fn move_member(
     api: &dyn ControlApi,
     request: &v1::RegisterSourceRequest,
@@ -343,7 +346,7 @@ impl RunningRoles {
         }
     }
 
-    /// An orderly end: the worker gives its leases back while there is still a coordinator to take them.
+    /// Shuts down in order, so that the worker returns its leases while the coordinator still runs.
     async fn stop(self) {
         drop(self.metrics);
         if let Some(sql) = self.sql {
@@ -361,10 +364,10 @@ impl RunningRoles {
     }
 }
 
-/// Says that the service is ready, where systemd waits for it.
+/// Notifies systemd that the service is ready, if systemd is waiting for that.
 fn tell_systemd() {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET") {
-        // If it is not heard, systemd gives up the start, and says so.
+        // If the message is lost, systemd abandons the start and reports it.
         let _ = UnixDatagram::unbound().and_then(|it| it.send_to(b"READY=1", socket));
     }
 }

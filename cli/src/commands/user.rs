@@ -48,10 +48,10 @@ async fn put(
     arguments: UserArgs,
     alter: bool,
 ) -> Result<(), Fault> {
-    // Before anything is asked for.
+    // Validate the name before prompting.
     let name: UserName = arguments.name.parse()?;
     let password = password::read(context, arguments.password_file.as_deref()).await?;
-    // The password does not leave this process: the coordinators get what they check it against.
+    // The password never leaves this process. The coordinators receive only its verifier.
     let verifier = verifier_of(&password, context.env.entropy.as_ref())?;
     let request = v1::PutUserRequest {
         name: name.to_string(),

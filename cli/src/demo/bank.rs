@@ -1,5 +1,5 @@
-//! The data: accounts on every member, and writers that move money between the accounts of one member, so that the sum of each member
-//! never changes.
+//! The demo's data: accounts on every member, and writers that move money between the accounts of
+//! one member. The total on each member never changes.
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -15,19 +15,18 @@ use tokio::task::JoinHandle;
 
 use super::wrong;
 
-/// The database.
 pub(super) const DATABASE: &str = "bank";
-/// The table.
 pub(super) const TABLE: &str = "accounts";
-/// What every account starts with.
+/// The initial balance of every account.
 const OPENING_BALANCE: u64 = 1000;
-/// Bytes beside the balance, so that an account is of the size of a row of an application.
+/// The bytes in addition to the balance, which give an account the size of a typical application
+/// row.
 const DETAILS_LENGTH: usize = 392;
-/// Accounts that one transaction opens.
+/// The number of accounts opened per transaction.
 const OPENED_AT_ONCE: u32 = 2000;
-/// Between two transfers of one writer: the demo shows a cluster at work, it is no load test.
+/// The pause between two transfers of one writer. The demo is not a load test.
 const BETWEEN_TRANSFERS: Duration = Duration::from_millis(5);
-/// The most that one transfer moves.
+/// The maximum amount of one transfer.
 const MOST_MOVED: u64 = 50;
 
 /// The part of the bank that is on one member.
@@ -47,7 +46,7 @@ impl Branch {
         &self.client
     }
 
-    /// All the money in it, always.
+    /// Returns the branch's total balance, which is constant.
     pub(super) fn money(&self) -> u64 {
         u64::from(self.accounts) * OPENING_BALANCE
     }
@@ -134,7 +133,7 @@ impl Bank {
         &self.branches
     }
 
-    /// Accounts of all branches.
+    /// Returns the number of accounts in all branches.
     pub(super) fn rows(&self) -> u64 {
         self.branches
             .iter()
@@ -142,7 +141,7 @@ impl Bank {
             .sum()
     }
 
-    /// About how many bytes they have.
+    /// Returns the approximate size of all accounts in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.rows() * (account_key(0).len() + 8 + DETAILS_LENGTH) as u64
     }
@@ -176,7 +175,7 @@ async fn write(
     while !stop.get() {
         match branch.transfer(&env).await {
             Ok(()) => transfers.set(transfers.get() + 1),
-            // A transfer that was not made, or whose answer was lost, leaves the sum as it was.
+            // A transfer that failed, or whose response was lost, does not change the total.
             Err(fault) if fault.is_retryable() || fault.code == ErrorCode::FailedPrecondition => {}
             Err(fault) => return Err(fault.context(format!("the writer of {}", branch.name))),
         }
@@ -194,12 +193,12 @@ pub(super) struct Writers {
 }
 
 impl Writers {
-    /// Transfers made so far.
+    /// Returns the number of transfers so far.
     pub(super) fn transfers(&self) -> u64 {
         self.transfers.get()
     }
 
-    /// Stops them after their present transfer.
+    /// Stops the writers after their current transfer.
     pub(super) async fn stop(mut self) -> Result<(), Fault> {
         self.stop.set(true);
         for task in std::mem::take(&mut self.tasks) {
@@ -240,7 +239,7 @@ fn changed(number: u32, old: &Bytes, balance: u64) -> Mutation {
     )
 }
 
-/// The balance of an account's row.
+/// Decodes the balance from an account's row.
 pub(super) fn balance_of(value: &[u8]) -> Result<u64, Fault> {
     value
         .first_chunk()
@@ -248,7 +247,7 @@ pub(super) fn balance_of(value: &[u8]) -> Result<u64, Fault> {
         .ok_or_else(|| wrong("an account without a balance"))
 }
 
-/// Text that compresses about as well as that of real rows: random hexadecimal digits.
+/// Returns random hexadecimal digits, which compress about as well as real rows.
 fn details(number: u32) -> Vec<u8> {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut state = u64::from(number).wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;

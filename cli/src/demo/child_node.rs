@@ -10,7 +10,7 @@ use tokio::process::{Child, Command};
 use super::{broken, wrong};
 use crate::roles::StartedView;
 
-/// How long a process may take until it listens.
+/// How long a process may take to start listening.
 const STARTS_WITHIN: Duration = Duration::from_secs(20);
 
 /// A node in a child process. Dropping it kills it.
@@ -20,7 +20,8 @@ pub(crate) struct ChildNode {
 }
 
 impl ChildNode {
-    /// Starts the binary with these arguments, its log in a file, and waits until it says on stdout where it listens.
+    /// Starts the binary with these arguments and its log in a file, and waits until it prints its
+    /// listen address on stdout.
     pub(crate) async fn start(
         name: &str,
         directory: &Path,
@@ -63,18 +64,18 @@ impl ChildNode {
         Ok((Self { child }, started.address.unwrap_or_default()))
     }
 
-    /// The process id, until it is known to be gone.
+    /// Returns the process id, or `None` once the process is known to have exited.
     pub(crate) fn id(&self) -> Option<u32> {
         self.child.id()
     }
 
-    /// `kill -9`; does not wait.
+    /// Kills the process with `kill -9`, without waiting.
     pub(crate) fn kill(&mut self) {
-        // A process that ended by itself is as dead as it was to be.
+        // An error means that the process has already exited.
         let _ = self.child.start_kill();
     }
 
-    /// Waits until the killed process is gone.
+    /// Waits until the killed process has exited.
     pub(crate) async fn gone(&mut self) {
         let _ = self.child.wait().await;
     }

@@ -1,4 +1,4 @@
-//! The proof: what was restored against what the source itself says that it held.
+//! Verifies the restored data against the source's own history.
 
 use futures::future::try_join_all;
 use holdfast_types::{AsOf, Fault, Hlc, TableName};
@@ -7,8 +7,8 @@ use super::bank::{Bank, Branch, TABLE, balance_of};
 use super::wrong;
 use crate::rows::RowCursor;
 
-/// Compares the restored accounts with the accounts as of a position, row by row and member by member, and adds up the money. Gives
-/// the number of rows.
+/// Compares the restored accounts with the original ones as of a position, row by row on each
+/// member, and checks the total balance. Returns the number of rows.
 pub(super) async fn compare(
     bank: &Bank,
     original: &str,

@@ -1,4 +1,4 @@
-//! What the demo prints.
+//! The demo's output.
 
 use holdfast_client::v1;
 use holdfast_types::ByteCount;
@@ -48,7 +48,7 @@ impl DemoReport {
         (self.context.env.clock.monotonic() - self.started).as_secs_f64()
     }
 
-    /// Tells of one thing that happened.
+    /// Prints one step.
     pub(super) fn step(&self, step: &str, text: impl AsRef<str>) {
         let text = text.as_ref();
         let at_seconds = self.seconds();
@@ -69,7 +69,7 @@ impl DemoReport {
         self.redone += job.bytes_redone;
     }
 
-    /// The last line.
+    /// Prints the final line.
     pub(super) fn end(&self) {
         let view = EndView {
             demo: "ok",

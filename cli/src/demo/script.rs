@@ -1,4 +1,4 @@
-//! What happens in the demo, in order.
+//! The steps of the demo, in order.
 
 use futures::StreamExt;
 use holdfast_client::{ControlApi, GrpcClient, v1};
@@ -16,24 +16,25 @@ use crate::args::DemoArgs;
 use crate::context::Context;
 use crate::follow::state_of;
 
-/// Small parts and spans, so that the demo's little data makes a job of many checkpoints.
+/// Small parts and spans, so that the demo's small data set produces many checkpoints.
 const SETTINGS: [(&str, u64); 3] = [
     ("part_size_bytes", 256 * 1024),
     ("span_size_bytes", 2 * 1024 * 1024),
-    // Short, because the demo is: a killed worker's tasks go to the other one after this.
+    // A killed worker's tasks move to the other worker after this time. Keep it short, because the
+    // demo is short.
     ("lease_ttl_ms", 2_000),
 ];
-/// "In the middle" of a job: not before this share of its bytes, and not after the other.
+/// The fractions of a job's bytes that count as its middle.
 const MIDDLE: std::ops::Range<f64> = 0.25..0.80;
-/// How often a job may be too quick to be met in its middle.
+/// The maximum number of attempts to catch a job in its middle.
 const ATTEMPTS: u32 = 4;
-/// How long a paused job is watched to see that it stands still.
+/// How long to watch a paused job to confirm that it makes no progress.
 const STANDS_STILL: Duration = Duration::from_millis(700);
-/// How long writers go on between two things, so that there is a history.
+/// How long the writers run between two steps, to build up history.
 const LIFE_GOES_ON: Duration = Duration::from_millis(600);
-/// The longest that one job may take.
+/// The maximum duration of one job.
 const JOB_DEADLINE: Duration = Duration::from_secs(60);
-/// The name that the restored database gets.
+/// The name of the restored database.
 const RESTORED: &str = "bank_then";
 
 /// The steps of the demo, with their state.
@@ -45,7 +46,7 @@ struct DemoScript<'a> {
     report: &'a mut DemoReport,
 }
 
-/// Tells the whole story; the first thing that is not as promised is the error.
+/// Runs the whole demo, and fails at the first violated expectation.
 pub(super) async fn tell(
     context: &Context,
     arguments: &DemoArgs,
@@ -123,7 +124,8 @@ impl DemoScript<'_> {
         Ok(self.api.submit_backup(request).await?.job)
     }
 
-    /// Follows a job until it is as wanted. A job that ends otherwise is an error, except a success if that is not too early.
+    /// Follows a job until `wanted` returns true or the job succeeds. Any other end of the job is
+    /// an error.
     async fn follow(
         &self,
         job: u64,
@@ -154,7 +156,7 @@ impl DemoScript<'_> {
         Ok(job)
     }
 
-    /// Starts a full backup and meets it in its middle.
+    /// Starts a full backup and waits until it reaches its middle.
     async fn full_in_its_middle(&mut self) -> Result<v1::Job, Fault> {
         for _ in 0..ATTEMPTS {
             let job = self.submit_backup(false).await?;

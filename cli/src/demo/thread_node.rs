@@ -1,5 +1,5 @@
-//! A node on a thread of its own, with a runtime of its own, so that it can be killed: everything it is doing is dropped at whatever
-//! await it happens to be at, and its sockets close, as when a process is killed.
+//! A node with its own thread and runtime, so that it can be killed. All its tasks are dropped at
+//! their current await point and its sockets close, as when a process is killed.
 
 use futures::future::LocalBoxFuture;
 use holdfast_env::Env;
@@ -11,14 +11,14 @@ use tokio::sync::oneshot;
 
 use super::{broken, wrong};
 
-/// How long the thread of a killed node waits for blocking work that cannot be dropped, so that nothing writes into the demo's
-/// directory after it was removed.
+/// How long a killed node's thread waits for blocking work that cannot be dropped, so that nothing
+/// writes to the demo's directory after its removal.
 const BLOCKING_WORK_ENDS: Duration = Duration::from_secs(5);
 
-/// A started role: the address it listens on, if it does, and what keeps it running.
+/// A started role: its listen address, if any, and the handle that keeps it running.
 pub(crate) type RoleHandle = (String, Box<dyn Any>);
 
-/// How a role is started inside its thread.
+/// The function that starts a role on its thread.
 pub(crate) type Start =
     Box<dyn FnOnce(Env) -> LocalBoxFuture<'static, Result<RoleHandle, Fault>> + Send>;
 
@@ -30,7 +30,7 @@ pub(crate) struct ThreadNode {
 }
 
 impl ThreadNode {
-    /// Starts a role and waits until it listens; gives its address.
+    /// Starts a role, waits until it listens, and returns its address.
     pub(crate) async fn start(name: &str, start: Start) -> Result<(Self, String), Fault> {
         let (kill, killed) = oneshot::channel();
         let (ready, started) = oneshot::channel();
@@ -52,10 +52,10 @@ impl ThreadNode {
         Ok((node, address))
     }
 
-    /// Lets the node die; does not wait.
+    /// Kills the node without waiting.
     pub(super) fn kill(&mut self) {
         if let Some(kill) = self.kill.take() {
-            // A node that ended by itself is as dead as it was to be.
+            // An error means that the node has already ended.
             let _ = kill.send(());
         }
     }
@@ -65,13 +65,13 @@ impl Drop for ThreadNode {
     fn drop(&mut self) {
         self.kill();
         if let Some(thread) = self.thread.take() {
-            // A node that panicked has said so on stderr.
+            // A node that panicked has already reported it on stderr.
             let _ = thread.join();
         }
     }
 }
 
-/// The thread of a node.
+/// The main function of a node's thread.
 fn live(
     start: Start,
     ready: oneshot::Sender<Result<String, Fault>>,
@@ -92,9 +92,9 @@ fn live(
         match start(Env::system()).await {
             Ok((address, role)) => {
                 let _ = ready.send(Ok(address));
-                // Closed without a word: the demo is over.
+                // A closed channel means that the demo is over.
                 let _ = killed.await;
-                // Not dropped in order: a killed process runs no destructors of its own choosing either.
+                // Skip the orderly shutdown, because a killed process runs no destructors either.
                 std::mem::forget(role);
             }
             Err(fault) => {

@@ -13,13 +13,13 @@ use crate::roles::{self, CoordinatorRole, MemberRole, Security, WorkerRole};
 
 /// The localities, each with a coordinator, a member and two workers.
 pub(super) const LOCALITIES: [&str; 3] = ["region=eu-west", "region=us-east", "region=ap-south"];
-/// Workers in each locality.
+/// The number of workers in each locality.
 const WORKERS_PER_LOCALITY: usize = 2;
-/// Tasks that a worker does at once.
+/// The number of tasks that a worker runs at once.
 pub(super) const SLOTS: u32 = 2;
 /// How long the cluster may take to come up.
 const COMES_UP_WITHIN: Duration = Duration::from_secs(30);
-/// Between two looks at whether it has.
+/// The interval between polls of the cluster's status.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// The name of the source.
@@ -48,7 +48,7 @@ impl DemoNode {
         }
     }
 
-    /// Kills it and waits until it is gone.
+    /// Kills the node and waits until it has exited.
     async fn kill(mut self) {
         self.start_to_kill();
         if let NodeRuntime::Child(node) = &mut self.body {
@@ -57,7 +57,7 @@ impl DemoNode {
     }
 }
 
-/// All machines. Dropping it kills them and waits.
+/// All machines. Dropping this kills them and waits for them to exit.
 #[derive(Debug)]
 pub(super) struct World {
     directory: PathBuf,
@@ -70,7 +70,7 @@ pub(super) struct World {
 
 impl Drop for World {
     fn drop(&mut self) {
-        // First all at once, then the waiting that comes with dropping each.
+        // Kill all nodes first. Dropping each node then waits for it.
         for nodes in [&mut self.coordinators, &mut self.workers, &mut self.members] {
             nodes.iter_mut().for_each(DemoNode::start_to_kill);
         }
@@ -78,7 +78,7 @@ impl Drop for World {
 }
 
 impl World {
-    /// Starts everything, gives the cluster its identity, and registers the members as a source.
+    /// Starts all nodes, initialises the cluster, and registers the members as a source.
     pub(super) async fn start(
         env: &Env,
         directory: &Path,
@@ -167,7 +167,7 @@ impl World {
         Ok(Env { net, ..env.clone() })
     }
 
-    /// The members: names and addresses.
+    /// Returns the names and addresses of the members.
     pub(super) fn members(&self) -> impl Iterator<Item = (&str, &str)> {
         self.members
             .iter()
@@ -331,7 +331,7 @@ fn coordinator_name(node: u64) -> String {
     format!("coordinator-{node}")
 }
 
-/// The value of a locality's tier.
+/// Returns the value of a locality's tier.
 fn place(locality: &str) -> &str {
     locality.rsplit('=').next().unwrap_or(locality)
 }

@@ -1,4 +1,4 @@
-//! Where a cluster inside a process keeps its state.
+//! The state directory of an in-process cluster.
 
 use holdfast_env::{BlockFile, Disk, Env};
 use holdfast_types::{Digest, ErrorCode, Fault};
@@ -8,27 +8,27 @@ use tempfile::TempDir;
 
 use crate::roles;
 
-/// Digits of the digest that names a directory.
+/// The number of digest digits in a directory name.
 const NAME_DIGITS: usize = 16;
 
-/// The directory with the state of a cluster inside a process.
+/// The state directory of an in-process cluster.
 #[derive(Debug)]
 pub(crate) enum StateDirectory {
-    /// One that goes with the process.
+    /// A directory that is removed when the process ends.
     Temporary(TempDir),
-    /// One that stays until [`StateDirectory::remove`].
+    /// A directory that is kept until [`StateDirectory::remove`].
     Kept {
         directory: String,
-        /// Locked for as long as this process works there.
+        /// A file that stays locked while this process uses the directory.
         _process: Arc<dyn BlockFile>,
     },
 }
 
-/// The file that says which process works with a state.
+/// The file with the id of the process that uses a state directory.
 const PROCESS: &str = "process";
 
 impl StateDirectory {
-    /// One that goes with the process.
+    /// Creates a directory that is removed when the process ends.
     pub(crate) fn temporary() -> Result<Self, Fault> {
         let mut builder = tempfile::Builder::new();
         let made = builder.prefix("holdfast-local-").tempdir();
@@ -41,7 +41,8 @@ impl StateDirectory {
         })
     }
 
-    /// The one of a job: the same command finds it again. `given` is where it is, if the user said so.
+    /// Opens the directory of a job, which the same command finds again. `given` is the path that
+    /// the user specified, if any.
     pub(crate) async fn of_job(
         env: &Env,
         given: Option<String>,
@@ -61,7 +62,7 @@ impl StateDirectory {
         })
     }
 
-    /// A path in it.
+    /// Returns the path of `name` in this directory.
     pub(crate) fn path(&self, name: &str) -> String {
         match self {
             Self::Temporary(directory) => {
@@ -71,17 +72,18 @@ impl StateDirectory {
         }
     }
 
-    /// Removes it, with all that is in it.
+    /// Removes the directory and its contents.
     pub(crate) async fn remove(self, env: &Env) {
         let directory = match self {
-            // What cannot be removed is in the system's temporary directory, and holds nothing but the log of a finished job.
+            // Ignore errors. Any leftovers are in the system's temporary directory, and contain
+            // only the log of a finished job.
             Self::Temporary(directory) => return drop(directory.close()),
             Self::Kept { directory, .. } => directory,
         };
         let Some((parent, _)) = directory.rsplit_once('/') else {
             return;
         };
-        // Moved as a whole first: half a state would be worse than none.
+        // Move the whole directory first, because a partial state would be worse than none.
         let Ok(grave) = tempfile::Builder::new()
             .prefix(".removed-")
             .tempdir_in(parent)
@@ -95,7 +97,7 @@ impl StateDirectory {
     }
 }
 
-/// Takes a state for this process.
+/// Locks a state directory for this process.
 fn take(disk: &dyn Disk, directory: &str) -> Result<Arc<dyn BlockFile>, Fault> {
     let path = format!("{directory}/{PROCESS}");
     let taken = disk.open(&path).and_then(|file| {
@@ -122,7 +124,7 @@ fn take(disk: &dyn Disk, directory: &str) -> Result<Arc<dyn BlockFile>, Fault> {
     })
 }
 
-/// Where a user's programs keep state, by the XDG base directory specification.
+/// Returns the user's state directory, according to the XDG base directory specification.
 fn state_home() -> String {
     let absolute = |name: &str| {
         let value = std::env::var(name).ok();

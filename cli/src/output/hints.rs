@@ -1,10 +1,11 @@
-//! The ways out that errors name, in flags.
+//! Rewrites the option names in error hints as command line flags.
 
 use clap::{Command, CommandFactory};
 
 use crate::args::Cli;
 
-/// The hint for somebody who types commands: options are named as statements have them (`into_db`), and become flags (`--into-db`).
+/// Rewrites a hint for the command line. Option names in SQL form (`into_db`) become flags
+/// (`--into-db`).
 pub(super) fn in_flags(hint: &str) -> String {
     let is_name = |letter: char| letter.is_ascii_lowercase() || letter == '_';
     let command = Cli::command();
@@ -14,7 +15,7 @@ pub(super) fn in_flags(hint: &str) -> String {
         let (before, after) = rest.split_at(start);
         let end = after.find(|letter: char| !is_name(letter));
         let (word, after) = after.split_at(end.unwrap_or(after.len()));
-        // A part of a longer word is none.
+        // Ignore parts of longer words.
         let is_whole =
             !before.ends_with(char::is_alphanumeric) && !after.starts_with(char::is_alphanumeric);
         let flag = word.replace('_', "-");

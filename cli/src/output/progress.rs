@@ -1,4 +1,5 @@
-//! A job's progress on stderr: a bar weighted by bytes on a terminal, otherwise a line whenever the state changes.
+//! A job's progress on stderr: a bar weighted by bytes on a terminal, otherwise a line whenever the
+//! state changes.
 
 use holdfast_client::v1::{Job, TaskStep};
 use holdfast_types::ByteCount;
@@ -8,10 +9,10 @@ use std::time::Duration;
 use super::Output;
 use crate::views::step_text;
 
-/// Parts that the bar is divided into: fine enough for a wide terminal.
+/// The number of steps in the bar, enough for a wide terminal.
 const BAR_STEPS: u64 = 10_000;
 
-/// Shows one job.
+/// Shows the progress of one job.
 #[derive(Debug)]
 pub(crate) struct ProgressDisplay {
     output: Output,
@@ -37,7 +38,7 @@ impl ProgressDisplay {
         }
     }
 
-    /// Shows the job as it is now.
+    /// Shows the job's current state.
     pub(crate) fn show(&mut self, job: &Job) {
         self.bar.set_prefix(format!("{} {}", job.kind, job.id));
         self.bar
@@ -50,7 +51,7 @@ impl ProgressDisplay {
             Some(step) => format!("{}, {}", state_text(job), step.phase),
             None => state_text(job),
         };
-        // An outage is told of once, though its error may have other words each time.
+        // Report an outage only once, even though its error text may vary.
         let shown = match job.waits.first() {
             Some(wait) => format!("{} {} {}", wait.party, wait.name, wait.since),
             None => state.clone(),
@@ -62,13 +63,13 @@ impl ProgressDisplay {
         }
     }
 
-    /// Takes the bar away.
+    /// Clears the bar.
     pub(crate) fn finish(&self) {
         self.bar.finish_and_clear();
     }
 }
 
-/// What the job is and why nothing moves.
+/// Describes the job's state and why it makes no progress.
 pub(crate) fn state_text(job: &Job) -> String {
     let mut text = job.state.clone();
     let waits = job.waiting.contains(&job.running_status);
@@ -85,7 +86,7 @@ pub(crate) fn state_text(job: &Job) -> String {
     text
 }
 
-/// The first step that a task tells of, while no rows flow to be counted.
+/// Returns the first step that a task reports while it has no rows to count.
 fn step(job: &Job) -> Option<&TaskStep> {
     let mut running = job.members.iter().flat_map(|member| &member.running);
     running.find_map(|task| task.step.as_ref())

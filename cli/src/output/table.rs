@@ -1,4 +1,4 @@
-//! Plain tables: aligned columns, no lines, so that `awk` and eyes both like them.
+//! Plain tables with aligned columns and no borders, readable by both people and `awk`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,7 +20,7 @@ impl Table {
         self.cells(cells);
     }
 
-    /// A row of as many cells as it has.
+    /// Adds a row with any number of cells.
     pub(crate) fn cells(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows.push(
             cells

@@ -1,8 +1,8 @@
-//! What tells a process to stop.
+//! The signals that stop a process.
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Waits for SIGTERM or Ctrl-C. Where a signal cannot be listened for, the other still works.
+/// Waits for SIGTERM or Ctrl-C. If one handler cannot be installed, the other still works.
 pub(crate) async fn interrupted() {
     let terminated = async {
         match signal(SignalKind::terminate()) {

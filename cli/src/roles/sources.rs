@@ -8,7 +8,7 @@ use holdfast_source::{LoggedSource, Source, SourceFactory};
 use holdfast_types::{ErrorCode, Fault, MemberRecord, Secret, SourceKind};
 use std::sync::Arc;
 
-/// Makes clients of members of every kind.
+/// Creates clients for members of every kind.
 #[derive(Debug)]
 pub(super) struct Sources {
     mvcc: MvccFactory,
@@ -17,8 +17,8 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// What does not fit into memory goes to files in `directory`, which is the process's own. PostgreSQL's programs are looked for in
-    /// `tools` first.
+    /// Creates the factory. Data that does not fit in memory goes to files in `directory`, which
+    /// belongs to this process. `tools` is searched first for PostgreSQL's programs.
     pub(super) fn new(
         env: &Env,
         members: Arc<dyn Net>,

@@ -1,17 +1,18 @@
-//! What PostgreSQL's clients take from their machine: variables, the user's name, and the usual place of a server's socket.
+//! The local settings that PostgreSQL's clients use: environment variables, the user name, and the
+//! default socket directory.
 
 use std::path::Path;
 
-/// The variables and the user of a command. Tests have their own.
+/// The environment variables and the user of a command. Tests substitute their own.
 pub(crate) trait Environment {
-    /// A variable; `HOME` also where it is not set.
+    /// Returns a variable. `HOME` has a value even if it is not set.
     fn variable(&self, name: &str) -> Option<String>;
 
-    /// The operating system's name for who runs the command.
+    /// Returns the name of the operating system user who runs the command.
     fn user(&self) -> Option<String>;
 }
 
-/// Those of this process.
+/// The environment of this process.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ProcessEnvironment;
 
@@ -28,17 +29,19 @@ impl Environment for ProcessEnvironment {
     }
 }
 
-/// Where the packages of Linux distributions put a server's socket.
+/// The socket directory of Linux distribution packages.
 const PACKAGED_SOCKETS: &str = "/var/run/postgresql";
-/// Where PostgreSQL puts it by itself.
+/// PostgreSQL's built-in default socket directory.
 const SOCKETS: &str = "/tmp";
 
-/// Whether a directory is the usual one of sockets: a password file has `localhost` for it.
+/// Returns whether `directory` is a default socket directory, which matches `localhost` in a
+/// password file.
 pub(super) fn is_usual(directory: &str) -> bool {
     [PACKAGED_SOCKETS, SOCKETS].contains(&directory)
 }
 
-/// The host where an address names none: the directory of the usual socket if there is one, or else `localhost`.
+/// Returns the host for an address that names none: the default socket directory if the socket
+/// exists there, or else `localhost`.
 pub(super) fn default_host(port: &str) -> &'static str {
     let directory = match Path::new(PACKAGED_SOCKETS).is_dir() {
         true => PACKAGED_SOCKETS,
@@ -51,7 +54,7 @@ pub(super) fn default_host(port: &str) -> &'static str {
     }
 }
 
-/// Those that a test makes up.
+/// An environment that a test defines.
 #[cfg(test)]
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct TestEnvironment<'a> {

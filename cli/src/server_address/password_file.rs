@@ -1,4 +1,4 @@
-//! The password file: `HOST:PORT:DATABASE:ROLE:PASSWORD`, a line each.
+//! The password file, with one `HOST:PORT:DATABASE:ROLE:PASSWORD` per line.
 
 use holdfast_types::Secret;
 use std::os::unix::fs::PermissionsExt;
@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use super::environment::Environment;
 use crate::text_file::read_shared;
 
-/// Passwords, and where they are kept.
+/// The path and contents of a password file.
 #[derive(Debug)]
 pub(super) struct PasswordFile {
     pub(super) path: String,
@@ -24,7 +24,8 @@ pub(super) struct PasswordKey<'a> {
 }
 
 impl PasswordFile {
-    /// The file that was named, or else the one in the home directory. One that others can read is not used, as in libpq, and a warning says so.
+    /// Opens the named file, or else the one in the home directory. As in libpq, a file that others
+    /// can read is ignored with a warning.
     pub(super) fn open(
         named: Option<&str>,
         environment: &dyn Environment,
@@ -52,7 +53,7 @@ impl PasswordFile {
         None
     }
 
-    /// The password of the first line that fits.
+    /// Returns the password of the first matching line.
     pub(super) fn find(&self, login: PasswordKey<'_>) -> Option<Secret> {
         let text = self.text.expose();
         let lines = text.split('\n').map(|line| line.trim_end_matches('\r'));
@@ -67,7 +68,8 @@ impl PasswordFile {
     }
 }
 
-/// What follows the first field of a line, if that is the expected text or an asterisk. A backslash lets a colon or a backslash stand for itself.
+/// Returns the rest of a line after its first field, if that field is `expected` or an asterisk. A
+/// backslash escapes a colon or a backslash.
 fn after<'a>(line: &'a str, expected: &str) -> Option<&'a str> {
     if let Some(rest) = line.strip_prefix("*:") {
         return Some(rest);
@@ -91,7 +93,7 @@ fn after<'a>(line: &'a str, expected: &str) -> Option<&'a str> {
     }
 }
 
-/// The last field of a line.
+/// Decodes the last field of a line.
 fn password(field: &str) -> String {
     let mut password = String::new();
     let mut rest = field.chars();
@@ -125,7 +127,7 @@ mod tests {
         file.find(login).map(|secret| secret.expose().to_owned())
     }
 
-    /// What libpq 15 finds in the same files.
+    /// The expected results are those of libpq 15 for the same files.
     #[test]
     fn the_first_line_that_fits_counts() {
         let file = "# c\r\n\

@@ -1,4 +1,5 @@
-//! Addresses that name several servers, and the choice of one: as in libpq, the first that answers and is what `target_session_attrs` asks for.
+//! Chooses one server from an address that lists several. As in libpq, it is the first one that
+//! answers and matches `target_session_attrs`.
 
 use holdfast_env::Env;
 use holdfast_postgres::session::{Purpose, Session};
@@ -40,7 +41,7 @@ impl RequiredRole {
     }
 }
 
-/// The servers that an address names: one at least.
+/// The servers that an address names. There is at least one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ServerList {
     pub(super) servers: Vec<ServerAddress>,
@@ -49,7 +50,7 @@ pub(crate) struct ServerList {
 }
 
 impl ServerList {
-    /// The server, if it is only one.
+    /// Returns the only server, or fails if there are several.
     pub(crate) fn single(self) -> Result<ServerAddress, Fault> {
         let mut servers = self.servers.into_iter();
         match (servers.next(), servers.next()) {
@@ -59,7 +60,8 @@ impl ServerList {
         }
     }
 
-    /// One server for as long as a job runs: its sessions must all be on the same one. The only one there is is not asked.
+    /// Chooses one server for the whole job, because all its sessions must use the same one. A
+    /// single server is returned without connecting to it.
     pub(crate) async fn choose(self, env: &Env) -> Result<ServerAddress, Fault> {
         if self.servers.len() == 1 {
             return self.single();
@@ -72,7 +74,8 @@ impl ServerList {
             let mut opened = Session::connect(env, &dsn, Purpose::Control).await;
             let is_missing = |fault: &Fault| fault.code == ErrorCode::NotFound;
             if opened.as_ref().is_err_and(is_missing) {
-                // A restore may make the database. Any other one tells what the server is.
+                // A restore may create the database. Any other database reveals whether the server
+                // is a standby.
                 let elsewhere = dsn.with_database(MAINTENANCE);
                 let session = Session::connect(env, &elsewhere, Purpose::Control).await;
                 opened = session.or(opened);

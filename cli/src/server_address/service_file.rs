@@ -1,4 +1,4 @@
-//! Service files: connection settings under a name.
+//! Service files, which contain named sets of connection settings.
 
 use holdfast_postgres::dsn::connection_string::Settings;
 use holdfast_postgres::dsn::keywords;
@@ -8,14 +8,16 @@ use std::io::ErrorKind;
 use super::environment::Environment;
 use crate::text_file::read_shared;
 
-/// The system's own directories of PostgreSQL's packages and of PostgreSQL itself, where `PGSYSCONFDIR` names no other.
+/// The system directories used by distribution packages and by PostgreSQL itself, unless
+/// `PGSYSCONFDIR` names another.
 const SYSTEM_DIRECTORIES: [&str; 3] = [
     "/etc/postgresql-common",
     "/etc/sysconfig/pgsql",
     "/usr/local/pgsql/etc",
 ];
 
-/// The settings of a service, from the first file that has it. `file` is the one that the connection string names.
+/// Returns the settings of a service, from the first file that defines it. `file` is the file that
+/// the connection string names.
 pub(super) fn find(
     service: &str,
     file: Option<&str>,
@@ -65,7 +67,8 @@ pub(super) fn find(
     .hint("write it into one of these files, or name another file in PGSERVICEFILE"))
 }
 
-/// The settings under `[service]`; the first one of a keyword counts. Errors name lines and no values: one may be a password.
+/// Parses the settings under `[service]`. The first value of a keyword wins. Errors give line
+/// numbers but no values, which may be passwords.
 fn read(text: &str, service: &str) -> Result<Option<Settings>, Fault> {
     let header = format!("[{service}]");
     let mut found: Option<Settings> = None;
@@ -123,7 +126,7 @@ mod tests {
         Some(pairs.collect::<Vec<_>>().join(" "))
     }
 
-    /// What libpq 15 makes of the same files.
+    /// The expected results are those of libpq 15 for the same files.
     #[test]
     fn files_are_read_as_people_save_them() {
         for (file, expected) in [

@@ -8,7 +8,7 @@ use std::process::Command;
 /// No variables.
 const NONE: &[(&str, &str)] = &[];
 
-/// Reads the address of one server where nobody has files, and the user is `ann`.
+/// Resolves the address of one server as user `ann`, with no service or password files.
 fn read(typed: &str, variables: &[(&str, &str)]) -> Result<ServerAddress, Fault> {
     let nowhere = [("HOME", "/nowhere"), ("PGSYSCONFDIR", "/nowhere")];
     let environment = TestEnvironment {
@@ -78,7 +78,7 @@ fn an_address_that_was_typed_in_full_stays_as_it_is() {
         "postgres://u@h?hostaddr=10.0.0.1",
         "postgres://u@h/d?target_session_attrs=read-write&keepalives=1&ssl=true",
     ] {
-        // Neither a password nor a setting of another server's comes into it.
+        // Neither a password nor another server's setting is added to the address.
         let others = [
             ("PGPASSWORD", "s3cret"),
             ("PGHOST", "other"),
@@ -177,7 +177,7 @@ fn who_named_the_database_is_told() {
         ("host=h dbname=d", &variables, Some("d"), None),
         ("postgres://u@h", &[], None, None),
         ("host=h dbname=''", &variables, None, None),
-        // It only says where to connect.
+        // PGDATABASE only selects where to connect.
         (
             "host=h",
             &variables,
@@ -199,7 +199,8 @@ fn who_named_the_database_is_told() {
     assert_eq!(server.warnings, [warning]);
 }
 
-/// The state of a chain is found by the key: a job of the night, which has another environment than a person, goes on with it.
+/// The key locates a chain's state. A nightly job must continue the chain even though its
+/// environment differs from an interactive user's.
 #[test]
 fn the_environment_of_a_job_does_not_change_its_key() {
     let variables = [
@@ -348,13 +349,14 @@ fn what_cannot_be_kept_to_is_refused_or_noted() {
         assert!(fault.to_string().contains(why), "{typed}: {fault}");
         assert!(!fault.to_string().contains("s3cret"), "{fault}");
     }
-    // psql follows the variable too. Who typed the address before there was one must see where the job goes.
+    // psql also follows the variable. A user who typed the address before it was set must see where
+    // the job connects.
     let server = read("postgres://u@h/d", &[("PGPORT", "5433")]).expect("legal");
     assert_eq!(
         server.warnings,
         ["the server is postgres://u@h:5433/d: port from PGPORT"]
     );
-    // What the environment asks for everybody does not stop a job that ran without it.
+    // A setting in the global environment must not stop a job that ran without it.
     let server = read("postgres://u@h/d", &[("PGSSLCRL", "/crl")]).expect("legal");
     assert_eq!(server.address, "postgres://u@h/d");
     assert!(
@@ -385,7 +387,7 @@ fn an_error_says_where_the_part_came_from() {
     assert_eq!(explain(&[], ErrorCode::Unavailable), "look");
 }
 
-/// What a session of psql is, or what stands in its way.
+/// Returns a description of the session that psql opens, or its error.
 fn session(address: &str, variables: &[(&str, &str)]) -> String {
     const WHO: &str = "SELECT current_user, current_database(), inet_server_addr(), inet_server_port(), \
                        current_setting('application_name'), current_setting('work_mem')";

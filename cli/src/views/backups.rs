@@ -15,7 +15,7 @@ fn retention_text(chain: &v1::Chain) -> String {
     }
 }
 
-/// What a collection holds.
+/// The chains of a collection.
 #[derive(Debug, Serialize)]
 pub(crate) struct ChainsView(pub(crate) v1::ListBackupsResponse);
 
@@ -45,7 +45,7 @@ impl ChainsView {
         told(&table)
     }
 
-    /// The single backups, the newest first.
+    /// Lists the individual backups, newest first.
     pub(crate) fn text_by_id(&self) -> String {
         let mut table = Table::new(&["id", "end", "every instant since", "subdir"]);
         let backups = self.0.chains.iter().flat_map(|chain| {
@@ -75,10 +75,10 @@ fn told(table: &Table) -> String {
     }
 }
 
-/// Which chains expire, and why the others stay.
+/// The chains that expire, and the reasons why the others are kept.
 #[derive(Debug, Serialize)]
 pub(crate) struct ExpiryView {
-    /// The job that removes them; none if there is nothing to remove.
+    /// The job that removes the chains, or `None` if there is nothing to remove.
     job: Option<String>,
     dry_run: bool,
     chains: Vec<v1::ExpiringChain>,
@@ -123,7 +123,7 @@ pub(crate) struct ShownChainView {
     subdir: String,
     layers: Vec<v1::Layer>,
     restorable: Vec<String>,
-    /// The same for each member's log, where it has one.
+    /// The restorable log positions of each member that has a log.
     restorable_log: BTreeMap<String, Vec<String>>,
     problems: Vec<String>,
     problems_left_out: u64,
@@ -147,12 +147,13 @@ impl From<v1::ShowBackupResponse> for ShownChainView {
 }
 
 impl ShownChainView {
-    /// Whether the store was found to lack something.
+    /// Returns whether the check found problems in the store.
     pub(crate) fn has_problems(&self) -> bool {
         !self.problems.is_empty()
     }
 
-    /// Tables that the newest layer does not have any more, each with the end of the last one that has it.
+    /// Returns the tables that the newest layer no longer contains, each with the end of the last
+    /// layer that does.
     fn gone(&self) -> BTreeMap<String, &str> {
         let mut last = BTreeMap::new();
         for layer in &self.layers {
@@ -185,7 +186,7 @@ impl ShownChainView {
                 layer.path.clone(),
             ]);
             for table in &layer.tables {
-                // What was changed in a database with a log is stored together, whichever table it is of.
+                // The changes of a log-based database are stored together for all its tables.
                 let mut others = layer.tables.iter().filter(|other| {
                     other.member == table.member
                         && other.database == table.database

@@ -1,4 +1,4 @@
-//! What a source's members say of how they would be backed up, or of what would be restored onto them.
+//! The findings of a source's members for a backup, or for a restore to them.
 
 use holdfast_client::v1;
 use holdfast_proto::wire_to_fault;
@@ -9,17 +9,17 @@ use serde::Serialize;
 use super::some;
 use crate::output::Table;
 
-/// A source that was looked at.
+/// The result of checking a source.
 #[derive(Debug, Serialize)]
 pub(crate) struct CheckView {
     source: String,
     members: Vec<CheckedMemberView>,
 }
 
-/// A restore that was looked at.
+/// The result of a restore's dry run.
 #[derive(Debug, Serialize)]
 pub(crate) struct DryRunView {
-    /// The restore in words.
+    /// A description of the restore.
     restore: String,
     members: Vec<CheckedMemberView>,
 }
@@ -48,20 +48,20 @@ struct CheckedMemberView {
     name: String,
     locality: Option<String>,
     worker: Option<String>,
-    /// Why it could not be looked at.
+    /// The reason why the member could not be checked.
     error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     check: Option<MemberCheck>,
 }
 
 impl CheckView {
-    /// The answer for a source, and why a member could not be looked at, if one could not.
+    /// Builds the view. Also returns the error of the first member that could not be checked.
     pub(crate) fn new(source: String, answer: v1::CheckSourceResponse) -> (Self, Option<Fault>) {
         let (members, fault) = read(answer.members);
         (Self { source, members }, fault)
     }
 
-    /// How many things keep a backup from being made.
+    /// Returns the number of findings that block a backup.
     pub(crate) fn blocking(&self) -> usize {
         blocking(&self.members)
     }
@@ -73,14 +73,14 @@ impl CheckView {
 }
 
 impl DryRunView {
-    /// The answer for a restore, and why a member could not be looked at, if one could not.
+    /// Builds the view. Also returns the error of the first member that could not be checked.
     pub(crate) fn new(answer: v1::CheckRestoreResponse) -> (Self, Option<Fault>) {
         let (members, fault) = read(answer.members);
         let restore = answer.description;
         (Self { restore, members }, fault)
     }
 
-    /// How many things keep it from being done.
+    /// Returns the number of findings that block the restore.
     pub(crate) fn refused(&self) -> usize {
         blocking(&self.members)
     }

@@ -124,7 +124,7 @@ impl WorkersView {
     }
 }
 
-/// Everything about the cluster.
+/// The complete status of the cluster.
 #[derive(Debug, Serialize)]
 pub(crate) struct StatusView {
     #[serde(flatten)]

@@ -1,4 +1,4 @@
-//! External connections, what workers found where they lead to, and where the bytes of a chain lie.
+//! External connections, the workers' checks of their stores, and the residency of a chain's bytes.
 
 use holdfast_client::v1;
 use holdfast_types::ByteCount;
@@ -45,7 +45,7 @@ struct CheckedStoreView {
     unseen: Vec<String>,
 }
 
-/// What each worker found.
+/// The result of each worker's check.
 #[derive(Debug, Serialize)]
 pub(crate) struct CheckedStoresView {
     place: String,
@@ -73,7 +73,8 @@ impl From<v1::CheckConnectionResponse> for CheckedStoresView {
 }
 
 impl CheckedStoresView {
-    /// Whether every worker can use it, and all see the same. That one may not delete is said, and is no error.
+    /// Returns whether every worker can use the store and all see the same data. Missing permission
+    /// to delete is reported, but is not an error.
     pub(crate) fn is_fine(&self) -> bool {
         self.workers.iter().all(|worker| worker.ok)
     }
@@ -120,12 +121,12 @@ fn word(yes: bool) -> String {
     }
 }
 
-/// Which bytes of a chain lie in which store.
+/// The bytes of a chain in each store.
 #[derive(Debug, Serialize)]
 pub(crate) struct ResidencyView(pub(crate) v1::CheckResidencyResponse);
 
 impl ResidencyView {
-    /// Whether everything lies where it should.
+    /// Returns whether everything is in the correct store.
     pub(crate) fn is_fine(&self) -> bool {
         self.0.violations_total == 0
     }

@@ -1,4 +1,4 @@
-//! Until when sources are protected, and what needs a person.
+//! The protection of sources, and the problems that need attention.
 
 use holdfast_client::{Level, Problem, v1};
 use holdfast_types::{Fault, Timestamp};
@@ -7,21 +7,21 @@ use serde::Serialize;
 use super::{seconds, some};
 use crate::output::Table;
 
-/// Until when a source, or a part of it, can be restored.
+/// The latest time to which a source, or a part of it, can be restored.
 #[derive(Debug, Serialize)]
 pub(super) struct ProtectionView {
     source: String,
-    /// Both empty: the whole source.
+    /// If this and `tables` are both empty, the entry covers the whole source.
     databases: Vec<String>,
     tables: Vec<String>,
-    /// `null`: there is no backup.
+    /// `null` if there is no backup.
     protected_until: Option<String>,
     age_seconds: Option<f64>,
     collection: Option<String>,
 }
 
 impl ProtectionView {
-    /// Of all sources; one that has no backup is there too.
+    /// Builds the views for all sources, including those without a backup.
     pub(super) fn of(sources: &[v1::Source], now: Timestamp) -> Vec<Self> {
         let of_source = |source: &v1::Source| -> Vec<Self> {
             if source.protection.is_empty() {
@@ -69,7 +69,7 @@ impl ProtectionView {
     }
 }
 
-/// Something that needs a person.
+/// A problem that needs attention.
 #[derive(Debug, Serialize)]
 pub(super) struct ProblemView {
     level: String,
@@ -95,14 +95,14 @@ impl ProblemView {
         since.map_or_else(String::new, |since| format!(", since {since}"))
     }
 
-    /// One after the other, each with what helps.
+    /// Lists the problems, each with its remedy.
     pub(super) fn list(all: &[Self]) -> String {
         let one = |it: &Self| format!("{}: {}{}\n  {}\n", it.level, it.what, it.since(), it.remedy);
         all.iter().map(one).collect()
     }
 }
 
-/// What `holdfast health` tells.
+/// The output of `holdfast health`.
 #[derive(Debug, Serialize)]
 pub(crate) struct HealthView {
     healthy: bool,
@@ -119,7 +119,7 @@ impl HealthView {
         }
     }
 
-    /// Of a cluster that does not answer.
+    /// Builds the view for a cluster that does not respond.
     pub(crate) fn unreachable(fault: &Fault) -> Self {
         let problem = Problem {
             level: Level::Critical,
@@ -143,7 +143,7 @@ impl HealthView {
         }
     }
 
-    /// In one line, as monitoring programs show it.
+    /// Formats the result as one line, for monitoring programs.
     pub(crate) fn line(&self) -> String {
         let Some(worst) = self.problems.first() else {
             return "HOLDFAST OK - all is well".to_owned();
@@ -158,7 +158,8 @@ impl HealthView {
             worst.level.to_uppercase(),
             others.join("; ")
         );
-        // What follows a bar would be taken for figures, and a second line for details.
+        // Monitoring programs treat text after a bar as performance data, and a second line as
+        // details.
         line.replace('|', "/").replace('\n', " ")
     }
 }

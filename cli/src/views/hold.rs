@@ -101,7 +101,7 @@ impl HoldsView {
     }
 }
 
-/// A hold that was given up.
+/// A dropped hold.
 #[derive(Debug, Serialize)]
 pub(crate) struct DroppedHoldView {
     dropped: String,

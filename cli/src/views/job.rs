@@ -18,7 +18,7 @@ pub(crate) struct JobView {
     job: v1::Job,
     /// `None` without a hold.
     hold_age_seconds: Option<f64>,
-    /// Of a backup that this process has made: what it has stored, and how that is restored.
+    /// For a backup made by this process, what it stored and how to restore it.
     #[serde(flatten)]
     pub(crate) stored: Option<StoredView>,
 }
@@ -32,7 +32,8 @@ fn expired_text(chain: &v1::ExpiredChain) -> String {
     format!("{}: {objects} objects, {bytes}{stayed}", chain.subdir)
 }
 
-/// `indexes of database bank: 1 of 3, 2.0 GiB of 3.0 GiB, now index a, index b`.
+/// Formats the step, for example `indexes of database bank: 1 of 3, 2.0 GiB of 3.0 GiB, now index
+/// a, index b`.
 pub(crate) fn step_text(step: &v1::TaskStep) -> String {
     let bytes = match (step.bytes_done, step.bytes_total) {
         (0, 0) => String::new(),
@@ -68,7 +69,7 @@ impl From<v1::Job> for JobView {
 }
 
 impl JobView {
-    /// Everything about the job, for people.
+    /// Formats all details of the job.
     pub(crate) fn text(&self) -> String {
         let mut text = sheet([
             ("job", self.job.id.to_string()),
@@ -133,7 +134,7 @@ impl JobView {
         text.trim_end().to_owned()
     }
 
-    /// What did not go as usual, and what can be done next, a line each; without what is missing.
+    /// Returns one line for each note and each suggested next step, excluding the problems.
     pub(crate) fn notes_text(&self) -> Vec<String> {
         let problems: BTreeSet<&String> = self.job.problems.iter().collect();
         let notes = self
@@ -152,7 +153,7 @@ impl JobView {
         notes.chain(more).collect()
     }
 
-    /// What is missing at the job's end.
+    /// Lists the job's problems, if it has any.
     pub(crate) fn problems_text(&self) -> Option<String> {
         let count = match (self.job.problems.len(), self.job.problems_left_out) {
             (0, _) => return None,
@@ -165,8 +166,8 @@ impl JobView {
         Some(format!("{kind} {id} {state} with {count}:\n  {problems}"))
     }
 
-    /// A job that ended or was paused, in one line; of a backup that this process has made also where it is, and how it is restored; of a restore what came
-    /// back.
+    /// Summarises an ended or paused job in one line. For a backup made by this process, adds its
+    /// location and restore command. For a restore, adds the restored objects.
     pub(crate) fn summary(&self) -> String {
         let line = format!(
             "{} {} {}: {} rows, {} read, {} written, {} redone",
@@ -193,7 +194,7 @@ impl JobView {
         }
     }
 
-    /// One line of a watch.
+    /// Formats the job as one line of a watch.
     pub(crate) fn line(&self) -> String {
         format!(
             "{} {} {}",
@@ -218,7 +219,7 @@ impl JobView {
                 format!("{} with {count}", self.job.state)
             }
             (status, "") if self.job.state == "running" && !status.is_empty() => {
-                // Why it waits has a line of its own.
+                // The reason for the wait has its own line.
                 let waits = self.job.waiting.contains(&self.job.running_status);
                 let status = if waits { "waiting" } else { status };
                 format!("{}, {status}", self.job.state)
@@ -339,7 +340,7 @@ impl SubmittedView {
     }
 }
 
-/// What became of a control request.
+/// The result of a control request.
 #[derive(Debug, Serialize)]
 pub(crate) struct ControlledView {
     no_op: bool,

@@ -1,4 +1,5 @@
-//! The keys and values of `--json` are released. `released.json` holds documents of sample messages.
+//! The keys and values of `--json` are released. `released.json` holds documents of sample
+//! messages.
 
 use holdfast_client::{Health, v1};
 use holdfast_types::Timestamp;

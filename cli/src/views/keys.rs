@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::some;
 use crate::output::Table;
 
-/// What opens a chain.
+/// The keys of one chain.
 #[derive(Debug, Serialize)]
 pub(crate) struct KeysView {
     subdir: String,

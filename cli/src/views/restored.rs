@@ -1,14 +1,14 @@
-//! What a restore has brought.
+//! The objects that a restore restored.
 
 use holdfast_client::{Zone, v1};
 use holdfast_types::{AsOf, Timestamp};
 
 use super::sheet;
 
-/// Databases or tables that are named; the others are counted.
+/// The maximum number of databases or tables that are listed by name. The rest are counted.
 const NAMED: usize = 5;
 
-/// A database or table, and the name that it got.
+/// A restored database or table, and its new name.
 fn name_text(object: &v1::RestoredObject) -> String {
     match object.name == object.new_name {
         true => object.name.clone(),
@@ -16,7 +16,7 @@ fn name_text(object: &v1::RestoredObject) -> String {
     }
 }
 
-/// What came back, and as of when, in the time zone of whoever reads it.
+/// Describes the restored objects and their as-of time, in the user's time zone.
 pub(super) fn text(
     restored: &[v1::RestoredObject],
     total: u64,

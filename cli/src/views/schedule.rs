@@ -11,7 +11,7 @@ use crate::output::Table;
 #[derive(Debug, Serialize)]
 pub(crate) struct ScheduleView(pub(crate) v1::Schedule);
 
-/// What the chains of a schedule are encrypted with, without anything secret.
+/// The keys that encrypt a schedule's chains, without any secrets.
 fn keys_text(keys: &v1::ScheduleKeys) -> String {
     let passphrase = keys.passphrase.then_some("a passphrase");
     let kms = keys.kms.iter().map(String::as_str);
@@ -33,7 +33,7 @@ impl ScheduleView {
         }
     }
 
-    /// Its state, and that there ought to be a newer backup.
+    /// Describes the schedule's state, including whether a backup is overdue.
     fn told(&self) -> String {
         let overdue = some(self.0.overdue_since.clone());
         let overdue = overdue.map(|since| format!("OVERDUE since {since}"));
@@ -49,7 +49,7 @@ impl ScheduleView {
         jobs.join(", ")
     }
 
-    /// How long backups are kept.
+    /// Describes how long backups are kept.
     fn kept(&self) -> String {
         let fulls = (self.0.keep_fulls > 0).then(|| format!("{} fulls", self.0.keep_fulls));
         let both: Vec<String> = some(self.0.keep.clone()).into_iter().chain(fulls).collect();
@@ -121,7 +121,7 @@ impl From<Vec<v1::Schedule>> for SchedulesView {
 }
 
 impl SchedulesView {
-    /// Each with all there is to say of it.
+    /// Formats each schedule in full detail.
     pub(crate) fn sheets(&self) -> String {
         let sheets: Vec<String> = self.schedules.iter().map(ScheduleView::text).collect();
         sheets.join("\n\n")

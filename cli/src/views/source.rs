@@ -13,12 +13,12 @@ use crate::output::Table;
 pub(crate) struct SourceView {
     #[serde(flatten)]
     source: v1::Source,
-    /// Holds on it, where they were asked for.
+    /// The holds on the source, if they were requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     holds: Option<Vec<v1::Hold>>,
 }
 
-/// What backups may take of it, if that was said.
+/// Describes the member's resource limits for backups, if any are set.
 fn limits(member: &v1::Member) -> String {
     let size = |bytes: u64| ByteCount(bytes).to_string();
     let streams = member.streams.map(|streams| format!("{streams} stream(s)"));
@@ -59,7 +59,7 @@ pub(crate) struct SourcesView {
 }
 
 impl SourcesView {
-    /// Sources, and the holds of the cluster by source.
+    /// Builds the view, and assigns each of the cluster's holds to its source.
     pub(crate) fn new(list: v1::ListSourcesResponse, holds: Vec<v1::Hold>) -> Self {
         let mut by_source: BTreeMap<String, Vec<v1::Hold>> = BTreeMap::new();
         for hold in holds {

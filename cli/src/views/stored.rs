@@ -1,4 +1,4 @@
-//! What a backup has stored.
+//! The summary of a stored backup.
 
 use holdfast_client::v1;
 use holdfast_types::{ByteCount, Timestamp};
@@ -6,10 +6,10 @@ use serde::Serialize;
 
 use super::{seconds, sheet};
 
-/// How the path of an incremental begins.
+/// The path prefix of an incremental.
 const INCREMENTALS: &str = "incrementals/";
 
-/// A finished backup: what it is, where, how large, and how it is restored.
+/// A finished backup: its type, location, size and restore command.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct StoredView {
     /// `full` or `incremental`.
@@ -18,7 +18,7 @@ pub(crate) struct StoredView {
     location: String,
     stored_bytes: u64,
     seconds: f64,
-    /// To be typed into a shell.
+    /// The restore command, quoted for a shell.
     restore_command: String,
 }
 

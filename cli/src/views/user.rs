@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::output::Table;
 
-/// Users, without anything of their passwords.
+/// Users, without any password data.
 #[derive(Debug, Serialize)]
 pub(crate) struct UsersView {
     users: Vec<v1::User>,

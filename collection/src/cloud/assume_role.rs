@@ -1,4 +1,4 @@
-//! Roles at Amazon's token service, one on top of the other.
+//! Chained role assumption through Amazon's token service.
 
 use async_trait::async_trait;
 use holdfast_env::Clock;
@@ -14,16 +14,16 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use url::form_urlencoded::Serializer;
 
-/// How long a session is asked for, in seconds: what every role gives.
+/// The requested session duration in seconds, which every role permits.
 const SESSION: u64 = 3600;
-/// A session is renewed when it has so much left.
+/// The remaining lifetime at which a session is renewed.
 const RENEW_BEFORE: Millis = Millis(5 * 60 * 1000);
-/// One that is still good is used when it cannot be renewed; after that it is tried again.
+/// The backoff after a failed renewal. The session stays in use while it is valid.
 const RETRY_AFTER: Millis = Millis(10 * 1000);
 const STORE: &str = "S3";
-/// The longest that the service may take.
+/// The timeout for a call to the service.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of an error's body that are shown.
+/// The number of bytes of an error's body that are shown.
 const SHOWN: usize = 300;
 
 /// The token service.
@@ -106,7 +106,7 @@ struct RoleSession {
     expires: Timestamp,
 }
 
-/// Reads an answer. Errors do not repeat it: it is a secret.
+/// Parses a response. It is secret, so errors never include it.
 fn read_session(text: &str) -> Result<RoleSession> {
     let answer: AssumeRoleResponse =
         quick_xml::de::from_str(text).map_err(|_| failed("its answer cannot be read"))?;
@@ -125,7 +125,7 @@ fn read_session(text: &str) -> Result<RoleSession> {
     })
 }
 
-/// Credentials of a role, renewed before they expire, however long a job takes.
+/// The credentials of a role, which are renewed before they expire for as long as a job runs.
 pub(super) struct AssumedRole {
     sts: Arc<Sts>,
     role: AwsRole,
@@ -138,7 +138,7 @@ pub(super) struct AssumedRole {
 #[derive(Default)]
 struct CachedSession {
     session: Option<RoleSession>,
-    /// Not before this is it renewed.
+    /// The earliest time for renewal.
     renew_at: Timestamp,
 }
 
@@ -170,7 +170,7 @@ impl CredentialProvider for AssumedRole {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> Result<Arc<AwsCredential>> {
-        // Held over the call: all who need it wait for the one that fetches it.
+        // Hold the lock during the call, so that all callers wait for a single fetch.
         let mut held = self.held.lock().await;
         let now = self.clock.now();
         if let Some(session) = &held.session
@@ -212,7 +212,7 @@ mod tests {
     struct Service {
         now: SyncMutex<Timestamp>,
         is_dead: SyncMutex<bool>,
-        /// Who asked, by the key of the signature, and for what.
+        /// The requests received, with the key that signed each.
         asked: SyncMutex<Vec<String>>,
     }
 

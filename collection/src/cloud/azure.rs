@@ -10,7 +10,7 @@ use super::{ClientContext, check_host_part, is_implicit, missing, refused, retry
 use crate::uri::CollectionUri;
 use crate::uri::parameters::{invalid, name};
 
-/// A cloud of Azure's: its name, the end of its storage hosts, and who gives tokens.
+/// An Azure cloud: its name, the suffix of its storage hosts, and its token authority.
 type Cloud = (&'static str, &'static str, &'static str);
 
 const PUBLIC: Cloud = (
@@ -91,7 +91,7 @@ impl<'a> AzureSettings<'a> {
     }
 }
 
-/// A client of the container.
+/// Creates a client for the container.
 pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<AzureStore, Fault> {
     let settings = AzureSettings::read(uri)?;
     context.check_endpoint(settings.endpoint)?;

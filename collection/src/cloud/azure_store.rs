@@ -1,5 +1,5 @@
-//! Azure's client, with single deletes. By itself it deletes in batches only, which not every proxy and service knows, and whose refusals hide
-//! the service's code.
+//! An Azure client that deletes objects one at a time. The stock client only deletes in batches,
+//! which some proxies and services do not support, and whose errors hide the service's error code.
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -19,10 +19,10 @@ use url::Url;
 use crate::error_response;
 
 const STORE: &str = "MicrosoftAzure";
-/// Deletes of one stream that run at once.
+/// The number of concurrent deletes per stream.
 const DELETES_AT_ONCE: usize = 8;
 
-/// A container.
+/// The store for one container.
 #[derive(Debug, Clone)]
 pub(super) struct AzureStore {
     inner: Arc<MicrosoftAzure>,
@@ -32,7 +32,7 @@ pub(super) struct AzureStore {
 }
 
 impl AzureStore {
-    /// `container` is the container's address.
+    /// Wraps a client. `container` is the container's URL.
     pub(super) fn new(
         inner: MicrosoftAzure,
         http: HttpClient,

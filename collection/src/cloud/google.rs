@@ -18,7 +18,7 @@ pub(super) struct GoogleSettings<'a> {
     /// A service account's key, as JSON.
     account: Option<String>,
     token: Option<&'a str>,
-    /// Accounts to act as, one through the other.
+    /// The chain of accounts to impersonate, each through the previous one.
     roles: Vec<String>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> GoogleSettings<'a> {
     }
 }
 
-/// The type of credentials that another identity provider stands behind.
+/// The credential type of workload identity federation.
 const FEDERATED: &str = "external_account";
 
 fn federated() -> Fault {
@@ -64,7 +64,7 @@ fn federated() -> Fault {
     .hint("give a service account's key with CREDENTIALS, a token with BEARER_TOKEN, or run where the machine or pod has a service account of its own")
 }
 
-/// The key of a service account: base64 of JSON. Errors do not repeat it.
+/// Decodes a service account key, which is base64-encoded JSON. Errors never include the key.
 fn account(encoded: &str) -> Result<String, Fault> {
     let decoded = STANDARD.decode(encoded.trim()).ok();
     let text = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
@@ -83,7 +83,7 @@ fn account(encoded: &str) -> Result<String, Fault> {
     }
 }
 
-/// A client of the bucket.
+/// Creates a client for the bucket.
 pub(super) fn open(
     uri: &CollectionUri,
     context: &ClientContext,

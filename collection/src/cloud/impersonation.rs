@@ -1,4 +1,4 @@
-//! Acting as another service account of Google's.
+//! Impersonation of Google service accounts.
 
 use async_trait::async_trait;
 use holdfast_env::Clock;
@@ -17,17 +17,17 @@ use tokio::sync::Mutex;
 const SERVICE: &str = "https://iamcredentials.googleapis.com/v1/projects/-/serviceAccounts";
 const SCOPE: &str = "https://www.googleapis.com/auth/devstorage.read_write";
 const LIFETIME: &str = "3600s";
-/// A token is renewed when it has so much left.
+/// The remaining lifetime at which a token is renewed.
 const RENEW_BEFORE: Millis = Millis(5 * 60 * 1000);
-/// The longest that the service may take.
+/// The timeout for a call to the service.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of an error's body that are shown.
+/// The number of bytes of an error's body that are shown.
 const SHOWN: usize = 300;
 
-/// Tokens of the last account of a chain, renewed before they expire.
+/// Provides tokens for the last account of a chain, and renews them before they expire.
 pub(super) struct ImpersonationProvider {
     service: String,
-    /// The last one is acted as; those before it lend their rights.
+    /// The last account is impersonated, and the earlier ones are its delegates.
     chain: Vec<String>,
     base: GcpCredentialProvider,
     clock: Arc<dyn Clock>,
@@ -137,7 +137,7 @@ impl CredentialProvider for ImpersonationProvider {
     type Credential = GcpCredential;
 
     async fn get_credential(&self) -> Result<Arc<GcpCredential>> {
-        // Held over the call: all who need it wait for the one that fetches it.
+        // Hold the lock during the call, so that all callers wait for a single fetch.
         let mut held = self.held.lock().await;
         let now = self.clock.now();
         if let Some((credential, expires)) = held.as_ref()
@@ -167,7 +167,7 @@ mod tests {
     use object_store::{ClientOptions, StaticCredentialProvider};
     use std::io::{Read, Write};
 
-    /// Answers one request, and gives it back.
+    /// Answers one request and returns it.
     #[expect(
         clippy::disallowed_types,
         clippy::disallowed_methods,

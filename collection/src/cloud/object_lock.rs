@@ -1,4 +1,4 @@
-//! Retention of single objects: headers that `object_store` knows nothing of, and that have to be signed.
+//! Per-object retention. It needs signed headers that `object_store` does not support.
 
 use async_trait::async_trait;
 use holdfast_env::Clock;
@@ -19,7 +19,7 @@ const CONTENT_DIGEST: HeaderName = HeaderName::from_static("x-amz-content-sha256
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 const DAY: u64 = 24 * 3600 * 1000;
 
-/// How long objects cannot be removed.
+/// The period during which objects cannot be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ObjectLock {
     pub(super) mode: &'static str,
@@ -32,7 +32,7 @@ impl ObjectLock {
     }
 }
 
-/// Makes clients that put retention onto every object that they write.
+/// Creates clients that set retention on every object that they write.
 #[derive(Debug)]
 pub(super) struct LockingConnector {
     inner: GuardedConnector,
@@ -99,7 +99,7 @@ impl HttpService for LockingService {
 }
 
 impl LockingService {
-    /// Signs a request again: a header that came after the signature is not believed.
+    /// Signs a request again, because S3 does not accept a header that was added after signing.
     async fn sign(&self, request: &mut HttpRequest) -> Result<(), HttpError> {
         let failed = |error: object_store::Error| HttpError::new(HttpErrorKind::Unknown, error);
         let credential = self.credentials.get_credential().await.map_err(failed)?;
@@ -113,7 +113,7 @@ impl LockingService {
     }
 }
 
-/// Whether a request makes an object: a whole one, or the beginning of one in parts.
+/// Returns whether a request creates an object, either whole or by starting a multipart upload.
 fn begins_object(method: &Method, query: Option<&str>) -> bool {
     let has = |name: &str| {
         let mut pairs = url::form_urlencoded::parse(query.unwrap_or_default().as_bytes());
@@ -126,7 +126,7 @@ fn begins_object(method: &Method, query: Option<&str>) -> bool {
     }
 }
 
-/// The digest of the body that was signed before, if it was.
+/// Returns the body's digest from the earlier signature, if the body was signed.
 fn digest(headers: &HeaderMap) -> Option<Vec<u8>> {
     let text = headers.get(CONTENT_DIGEST)?.to_str().ok()?;
     if text == UNSIGNED || !text.len().is_multiple_of(2) || !text.is_ascii() {

@@ -1,4 +1,4 @@
-//! Amazon S3, and what speaks its protocol.
+//! Amazon S3 and compatible services.
 
 use holdfast_types::{AwsRole, ErrorCode, Fault, aws_domain};
 use object_store::StaticCredentialProvider;
@@ -14,10 +14,10 @@ use super::{ClientContext, check_host_part, is_implicit, is_plain, missing, refu
 use crate::uri::CollectionUri;
 use crate::uri::parameters::{Parameters, invalid, name};
 
-/// What the client calls the server's encryption.
+/// The client's configuration key for server-side encryption.
 const ENCRYPTION_SETTING: &str = "aws_server_side_encryption";
 const DEFAULT_REGION: &str = "us-east-1";
-/// The domain that the client takes for every region.
+/// The domain that the client assumes for every region.
 const CLIENT_DOMAIN: &str = "amazonaws.com";
 const MANAGED_KEYS: &str = "aws:kms";
 const ENCRYPTIONS: [&str; 2] = ["AES256", MANAGED_KEYS];
@@ -34,7 +34,7 @@ const CLASSES: [&str; 9] = [
 ];
 const LOCK_MODES: [&str; 2] = ["GOVERNANCE", "COMPLIANCE"];
 const CHECKSUMS: [&str; 3] = ["crc64nvme", "sha256", "none"];
-/// The longest retention that is asked for: S3 takes a hundred years.
+/// The maximum retention in days. S3 accepts a hundred years.
 const MOST_LOCK_DAYS: u64 = 36_500;
 
 /// The validated settings of a URI.
@@ -70,7 +70,7 @@ impl<'a> S3Settings<'a> {
             region: given.get(name::REGION).unwrap_or(DEFAULT_REGION),
             endpoint,
             sts: given.endpoint(name::STS_ENDPOINT)?,
-            // Services of one's own seldom have a name for every bucket.
+            // Self-hosted services rarely have a host name for each bucket.
             path_style: given
                 .switch(name::PATH_STYLE)?
                 .unwrap_or(endpoint.is_some()),
@@ -89,7 +89,7 @@ impl<'a> S3Settings<'a> {
         })
     }
 
-    /// Where the bucket's requests go, if not to where the client sends them by itself.
+    /// Returns the bucket's endpoint, if it differs from the client's default.
     fn bucket_endpoint(&self, bucket: &str) -> Result<Option<String>, Fault> {
         let amazon;
         let endpoint = match (self.endpoint, aws_domain(self.region)) {
@@ -175,7 +175,7 @@ fn lock(given: &Parameters) -> Result<Option<ObjectLock>, Fault> {
     Ok(Some(ObjectLock { mode, days }))
 }
 
-/// A client of the bucket.
+/// Creates a client for the bucket.
 pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<AmazonS3, Fault> {
     let settings = S3Settings::read(uri)?;
     context.check_endpoint(settings.endpoint.or(settings.sts))?;
@@ -192,9 +192,11 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Amazo
         .with_client_options(client)
         .with_http_connector(context.connector.clone())
         .with_retry(retry())
-        // One by one: not every service and proxy knows deletes in bulk, and their refusals say less.
+        // Delete objects one at a time. Some services and proxies lack bulk deletes, and bulk
+        // errors are less informative.
         .with_disable_bulk_delete(true)
-        // Over TLS the body needs no signature: that costs more than all else together. What is stored has its checksum.
+        // Over TLS the body needs no signature, which would cost more than everything else
+        // together. Stored data has its own checksum.
         .with_unsigned_payload(!is_plain_http)
         .with_credentials(Arc::clone(&credentials));
     if let Some(endpoint) = endpoint {
@@ -227,7 +229,8 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Amazo
     builder.build().map_err(|error| refused(uri, &error))
 }
 
-/// What requests are signed with: the given keys, or those of the environment, and on top of them the last role of the chain.
+/// Returns the signing credentials: the given keys or those of the environment, or the last role of
+/// the chain that is assumed with them.
 fn credentials(
     uri: &CollectionUri,
     context: &ClientContext,
@@ -251,7 +254,7 @@ fn credentials(
     if settings.roles.is_empty() {
         return Ok(base);
     }
-    // A service of one's own has its own token service, mostly at the same address.
+    // A self-hosted service has its own token service, usually at the same address.
     let address = match settings.sts.or(settings.endpoint) {
         Some(address) => address.to_owned(),
         None => amazon_sts(settings.region),
@@ -270,12 +273,13 @@ fn credentials(
     Ok(credentials)
 }
 
-/// Amazon's token service of a region.
+/// Returns the address of Amazon's token service for a region.
 fn amazon_sts(region: &str) -> String {
     format!("https://sts.{region}.{}", aws_domain(region))
 }
 
-/// The environment, a web identity, a task's or a machine's own, in this order.
+/// Returns implicit credentials from the environment, a web identity, the task or the machine, in
+/// this order.
 fn environment(
     uri: &CollectionUri,
     context: &ClientContext,

@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 use super::parameters::{invalid, name};
 use super::{CollectionUri, StoreLocality};
 
-/// The stores of a collection: the default one, and those of single localities. Its `Debug` shows no secret.
+/// The stores of a collection: the default store, and those of individual localities. Its `Debug`
+/// shows no secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Location {
-    /// The default store first. Of a location that is only read, the others may have been moved, and need not say whose they are.
+    /// The default store comes first. In a read-only location, the others may have been moved and
+    /// need not specify their locality.
     stores: Vec<CollectionUri>,
 }
 
@@ -20,10 +22,12 @@ impl From<CollectionUri> for Location {
 }
 
 impl Location {
-    /// Stores that are written: exactly one is the default, and each other is for one tier.
+    /// Creates a location for writing. Exactly one store is the default, and each of the others
+    /// serves one tier.
     ///
     /// # Errors
-    /// `InvalidArgument` if one does not say whose data it takes, if none or several are the default, or if a tier or a place comes twice.
+    /// `InvalidArgument` if a store does not specify its locality, if none or several are the
+    /// default, or if a tier or an address occurs twice.
     pub fn to_write(stores: Vec<CollectionUri>) -> Result<Self, Fault> {
         if let [only] = stores.as_slice() {
             return match only.locality() {
@@ -60,7 +64,7 @@ impl Location {
                 name::LOCALITY
             )));
         };
-        // One order, whatever the request's: stores are numbered by it.
+        // Stores are numbered by this order, so it must not depend on the request.
         others.sort_by(|a, b| a.locality().cmp(&b.locality()));
         let mut all = vec![default.clone()];
         all.extend(others);
@@ -74,38 +78,39 @@ impl Location {
         Ok(Self { stores: all })
     }
 
-    /// Stores that are read: the first is where the default part is now, and the others are in any order, wherever they were moved to.
+    /// Creates a location for reading. The first store holds the default part. The others may be in
+    /// any order, wherever they were moved.
     ///
     /// # Errors
-    /// `InvalidArgument` if there is none.
+    /// `InvalidArgument` if there is no store.
     pub fn to_read(stores: Vec<CollectionUri>) -> Result<Self, Fault> {
         if stores.is_empty() {
             return Err(invalid("the collection's location is missing".to_owned()));
         }
         let is_default = |uri: &CollectionUri| uri.locality() == Some(&StoreLocality::Default);
         let mut stores = stores;
-        // Whoever gives the URIs of the backup again need not mind their order.
+        // Accept the backup's original URIs in any order.
         if let Some(at) = stores.iter().position(is_default) {
             stores[..=at].rotate_right(1);
         }
         Ok(Self { stores })
     }
 
-    /// The default store.
+    /// Returns the default store.
     #[must_use]
     pub fn default_store(&self) -> &CollectionUri {
-        // Every constructor puts one there.
+        // Every constructor ensures that there is one.
         #[expect(clippy::indexing_slicing, reason = "there is always a default store")]
         &self.stores[0]
     }
 
-    /// All stores, the default first.
+    /// Returns all stores, the default first.
     #[must_use]
     pub fn stores(&self) -> &[CollectionUri] {
         &self.stores
     }
 
-    /// The tiers that have stores of their own, with their addresses, in the order of their numbers.
+    /// Returns the tiers that have their own stores, with their addresses, ordered by store number.
     #[must_use]
     pub fn localities(&self) -> Vec<LocalityStore> {
         let others = self.stores.iter().skip(1);
@@ -119,15 +124,16 @@ impl Location {
         tiers.collect()
     }
 
-    /// The tiers alone; empty if one of the stores does not say whose it is.
+    /// Returns only the tiers. Stores that do not specify a tier are omitted.
     #[must_use]
     pub fn tiers(&self) -> Vec<Tier> {
         let localities = self.localities().into_iter();
         localities.map(|store| store.tier).collect()
     }
 
-    /// All URIs with **all secrets**, a line each, as [`Location::of_exposed`] reads them; `None` if the address of the default store says all.
-    /// It is for sealing only.
+    /// Returns all URIs with **all secrets**, one per line, as [`Location::of_exposed`] parses
+    /// them. Returns `None` if the default store's address is sufficient. Use it only to encrypt
+    /// the URIs.
     #[must_use]
     pub fn expose(&self) -> Option<String> {
         if let [only] = self.stores.as_slice()
@@ -139,10 +145,10 @@ impl Location {
         Some(lines.join("\n"))
     }
 
-    /// Reads what [`Location::expose`] wrote.
+    /// Parses the output of [`Location::expose`].
     ///
     /// # Errors
-    /// As reading a URI.
+    /// As for parsing a URI.
     pub fn of_exposed(text: &str) -> Result<Self, Fault> {
         let stores: Vec<CollectionUri> = text.lines().map(str::parse).collect::<Result<_, _>>()?;
         match stores.is_empty() {

@@ -1,4 +1,4 @@
-//! The parameters of a URI: which there are, and which are secret.
+//! The known parameters of a URI, and which of them are secret.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
@@ -12,11 +12,12 @@ use super::Scheme;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct ParameterSpec {
     name: &'static str,
-    /// Shown to nobody.
+    /// Whether the value must never be shown.
     secret: bool,
-    /// Two URIs that differ here lead to different places.
+    /// Whether URIs that differ in this parameter refer to different locations.
     of_place: bool,
-    /// A blank in it was a plus sign: in a URI it must be written as `%2B`, and often is not.
+    /// Whether a space in the value means a plus sign. A URI must encode it as `%2B`, but often
+    /// does not.
     has_plus: bool,
 }
 
@@ -44,7 +45,8 @@ const fn secret(name: &'static str) -> ParameterSpec {
     }
 }
 
-/// Names of parameters. Those of CockroachDB are spelled as there; ours start with `HOLDFAST_`.
+/// Parameter names. Those taken from CockroachDB keep its spelling, and ours start with
+/// `HOLDFAST_`.
 pub(crate) mod name {
     pub(crate) const AUTH: &str = "AUTH";
     pub(crate) const ASSUME_ROLE: &str = "ASSUME_ROLE";
@@ -123,7 +125,7 @@ const AZURE: [ParameterSpec; 10] = [
 
 const LOCAL: [ParameterSpec; 1] = [plain(name::LOCALITY)];
 
-/// How near a misspelled name must be to a known one to be taken for it.
+/// The minimum similarity at which a known name is suggested for a misspelt one.
 const NEAR: f64 = 0.75;
 
 fn known(scheme: Scheme) -> &'static [ParameterSpec] {
@@ -135,22 +137,23 @@ fn known(scheme: Scheme) -> &'static [ParameterSpec] {
     }
 }
 
-/// What a secret is shown as, in CockroachDB's word.
+/// The placeholder for a secret, the same as in CockroachDB.
 const REDACTED: &str = "redacted";
 
-/// Checked names with their values. Its `Debug` shows no secret.
+/// Validated parameter names with their values. Its `Debug` shows no secret.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Parameters(BTreeMap<&'static str, String>);
 
 impl Parameters {
-    /// Takes the parameters of a URL.
+    /// Parses the parameters of a URL.
     ///
     /// # Errors
-    /// `InvalidArgument` for an unknown one, naming the nearest that is known, and for one that is given twice.
+    /// `InvalidArgument` for an unknown parameter, with the nearest known name, and for a
+    /// duplicate.
     pub(super) fn read(scheme: Scheme, url: &Url) -> Result<Self, Fault> {
         let mut parameters = Self::default();
         for (given, value) in url.query_pairs() {
-            // One name for one thing, so that both at once are seen as the same thing twice.
+            // Normalise the alias, so that giving both spellings counts as a duplicate.
             let spelled = match given.as_ref() {
                 name::MODEL_LOCALITY => name::LOCALITY,
                 other => other,
@@ -172,13 +175,13 @@ impl Parameters {
         Ok(parameters)
     }
 
-    /// A value that is not empty.
+    /// Returns a value, unless it is absent or empty.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let value = self.0.get(name).map(String::as_str);
         value.filter(|value| !value.is_empty())
     }
 
-    /// Whether a switch is on.
+    /// Parses a boolean parameter.
     ///
     /// # Errors
     /// `InvalidArgument` if it is neither `true` nor `false`.
@@ -194,10 +197,10 @@ impl Parameters {
         }
     }
 
-    /// One of some words; given in the spelling of the list, whatever case it was written in.
+    /// Matches a value against `words`, ignoring case, and returns the list's spelling.
     ///
     /// # Errors
-    /// `InvalidArgument`, with all words.
+    /// `InvalidArgument`, listing all words.
     pub(crate) fn word(
         &self,
         name: &str,
@@ -217,7 +220,7 @@ impl Parameters {
         }
     }
 
-    /// Requires that of two parameters only one is given.
+    /// Checks that at most one of two parameters is given.
     ///
     /// # Errors
     /// `InvalidArgument`, naming both.
@@ -230,7 +233,7 @@ impl Parameters {
         }
     }
 
-    /// Requires that a parameter is given with another.
+    /// Checks that `needed` is given if `one` is.
     ///
     /// # Errors
     /// `InvalidArgument`, naming both.
@@ -241,10 +244,10 @@ impl Parameters {
         }
     }
 
-    /// An address of a service: `http://` or `https://`, a host, and perhaps a port.
+    /// Returns a service address: `http://` or `https://`, a host, and an optional port.
     ///
     /// # Errors
-    /// `InvalidArgument` if it is anything else.
+    /// `InvalidArgument` if the value has another form.
     pub(crate) fn endpoint(&self, name: &str) -> Result<Option<&str>, Fault> {
         let Some(value) = self.get(name) else {
             return Ok(None);
@@ -266,12 +269,12 @@ impl Parameters {
         }
     }
 
-    /// All of them as a query.
+    /// Formats all parameters as a query string.
     pub(super) fn query(&self) -> String {
         self.written(|_| true, |_, value| value.to_owned())
     }
 
-    /// The same, with secrets redacted.
+    /// Formats all parameters as a query string, with secrets redacted.
     pub(super) fn redacted(&self, scheme: Scheme) -> String {
         self.written(
             |_| true,
@@ -282,7 +285,7 @@ impl Parameters {
         )
     }
 
-    /// Those that say where a place is.
+    /// Formats the parameters that identify the location.
     pub(super) fn of_place(&self, scheme: Scheme) -> String {
         self.written(
             |name| is(scheme, name, |known| known.of_place),
@@ -290,7 +293,7 @@ impl Parameters {
         )
     }
 
-    /// The values of secret parameters, for those that look for them where they must not be.
+    /// Returns the values of secret parameters, for checks that they have not leaked.
     pub(super) fn secrets(&self, scheme: Scheme) -> impl Iterator<Item = &str> {
         let secrets = self
             .0
@@ -299,7 +302,7 @@ impl Parameters {
         secrets.map(|(_, value)| value.as_str())
     }
 
-    /// Whether there is nothing but what says where the place is.
+    /// Returns whether all parameters only identify the location.
     pub(super) fn is_address(&self, scheme: Scheme) -> bool {
         self.0
             .keys()

@@ -1,4 +1,4 @@
-//! URIs that may lead through an external connection.
+//! URIs that may refer to an external connection.
 
 use holdfast_types::{ConnectionName, Fault};
 use std::str::FromStr;
@@ -7,23 +7,24 @@ use url::Url;
 use super::CollectionUri;
 use super::parameters::invalid;
 
-/// A URI as users write it: of a store, or `external://CONNECTION/PATH?PARAMETERS`. Its `Debug` shows no secret.
+/// A URI as users write it: a store's URI, or `external://CONNECTION/PATH?PARAMETERS`. Its `Debug`
+/// shows no secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reference {
     /// A store.
     Store(CollectionUri),
-    /// Something below a connection's place.
+    /// A path below a connection's location.
     External(External),
 }
 
-/// What is written behind a connection's name.
+/// A connection's name, with the path and parameters that follow it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct External {
     /// The connection.
     pub connection: ConnectionName,
-    /// The path below its place; empty for the place itself.
+    /// The path below the connection's location. Empty for the location itself.
     path: String,
-    /// Further parameters, as they were written.
+    /// Additional parameters, as they were written.
     query: String,
 }
 
@@ -34,7 +35,7 @@ impl std::fmt::Debug for External {
 }
 
 impl std::fmt::Display for External {
-    /// As it was written, but for its parameters.
+    /// Prints the reference as it was written, without its parameters.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "external://{}", self.connection)?;
         match self.path.is_empty() {
@@ -65,10 +66,11 @@ impl FromStr for Reference {
 }
 
 impl External {
-    /// The store that is meant, from the URI that the connection stands for. Parameters of the reference come in addition.
+    /// Resolves the reference against the connection's URI. The reference's parameters are added to
+    /// the connection's.
     ///
     /// # Errors
-    /// As reading a URI: a parameter that both have is one that is given twice.
+    /// As for parsing a URI. A parameter that both have is a duplicate.
     pub fn resolve(&self, connection: &str) -> Result<CollectionUri, Fault> {
         let (base, query) = connection.split_once('?').unwrap_or((connection, ""));
         let path = match self.path.is_empty() {

@@ -1,4 +1,4 @@
-//! What URIs mean, and what is refused.
+//! Tests the parsing and rejection of URIs.
 
 use super::*;
 
@@ -210,7 +210,7 @@ fn what_is_secret_is_neither_printed_nor_lost() {
     let exposed = read.expose();
     assert!(exposed.contains("hunter2"));
     assert_eq!(exposed.parse::<CollectionUri>().expect("legible"), read);
-    // The plus sign that a query turns into a blank is back.
+    // Query decoding turns the plus sign into a space, and it is restored.
     assert_eq!(
         read.secrets().collect::<Vec<_>>(),
         ["hunter2/+=", "hunter2t"]

@@ -12,7 +12,7 @@ use crate::encoded;
 use crate::proxy::Proxy;
 use crate::signed::{plain, request};
 
-/// The account that every such server has, and its key: both are known to everybody.
+/// The well-known account of every Azurite server, and its key.
 const ACCOUNT: &str = "devstoreaccount1";
 const KEY: &str =
     "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
@@ -26,7 +26,7 @@ pub struct Azurite {
 }
 
 impl Azurite {
-    /// The server of this test binary, started by whoever asks first.
+    /// Returns this test binary's server, and starts it on first use.
     #[must_use]
     pub fn shared() -> &'static Self {
         static SHARED: OnceLock<Azurite> = OnceLock::new();
@@ -53,18 +53,18 @@ impl Azurite {
         }
     }
 
-    /// Ends the server at once.
+    /// Kills the server.
     pub fn kill(&self) {
         self.server.kill();
     }
 
-    /// The secret of its one account, to look for it where it must not be.
+    /// Returns the account's secret, for checks that it has not leaked.
     #[must_use]
     pub fn secret(&self) -> &'static str {
         KEY
     }
 
-    /// Its port for plain HTTP.
+    /// Returns the port for plain HTTP.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
@@ -74,10 +74,10 @@ impl Azurite {
         format!("http://127.0.0.1:{}/{ACCOUNT}", self.port)
     }
 
-    /// A new container, with the name that it got.
+    /// Creates a container and returns its name.
     ///
     /// # Panics
-    /// The server refuses.
+    /// If the server refuses.
     #[must_use]
     pub fn container(&self) -> String {
         let number = self.containers.fetch_add(1, Ordering::Relaxed);
@@ -97,13 +97,13 @@ impl Azurite {
         name
     }
 
-    /// A URI of a collection in a container.
+    /// Returns the URI of a collection in a container.
     #[must_use]
     pub fn uri(&self, container: &str) -> String {
         Self::uri_at(&self.endpoint(), container)
     }
 
-    /// The same by way of a proxy.
+    /// Returns the URI of a collection in a container, through a proxy.
     #[must_use]
     pub fn uri_through(proxy: &Proxy, container: &str) -> String {
         Self::uri_at(&format!("{}/{ACCOUNT}", proxy.endpoint()), container)

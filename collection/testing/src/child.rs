@@ -8,11 +8,11 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long a server may take to answer, on a machine that does other things too.
+/// How long a server may take to start on a busy machine.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(90);
 const GLANCE: Duration = Duration::from_millis(50);
 
-/// Where servers are installed.
+/// Returns the path of an installed server.
 pub(crate) fn installed(program: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/servers");
     let path = root.join(program);
@@ -24,17 +24,17 @@ pub(crate) fn installed(program: &str) -> PathBuf {
     path
 }
 
-/// A process in a directory of its own. Both go with the value, or with the test process.
+/// A process in its own directory. Both are removed when this is dropped or the test process ends.
 #[derive(Debug)]
 pub(crate) struct Server {
     directory: PathBuf,
     child: Mutex<Option<Child>>,
-    // Dropped last: ends what is left and removes the directory.
+    // Dropped last. It kills any remaining process and removes the directory.
     _guard: Guard,
 }
 
 impl Server {
-    /// A directory with its guard; nothing runs.
+    /// Creates the directory and its guard, without starting a process.
     pub(crate) fn place(prefix: &str) -> Self {
         let directory = tempfile::Builder::new()
             .prefix(prefix)
@@ -52,7 +52,7 @@ impl Server {
         &self.directory
     }
 
-    /// Starts the process, in a process group of its own, so that Ctrl-C reaches the tests alone.
+    /// Starts the process in its own process group, so that Ctrl-C reaches only the tests.
     pub(crate) fn launch(&self, command: &mut Command) {
         let log = fs::File::create(self.directory.join("log")).expect("a log");
         command
@@ -66,7 +66,7 @@ impl Server {
         *self.child.lock().unwrap_or_else(PoisonError::into_inner) = Some(child);
     }
 
-    /// Waits until a port takes connections and `ready` says yes.
+    /// Waits until a port accepts connections and `ready` returns true.
     pub(crate) fn wait(&self, port: u16, ready: impl Fn() -> bool) {
         let deadline = Instant::now() + START_TIMEOUT;
         while Instant::now() < deadline {
@@ -95,11 +95,11 @@ impl Server {
         lines[lines.len().saturating_sub(40)..].join("\n")
     }
 
-    /// Ends the process at once, as `kill -9` does.
+    /// Kills the process, like `kill -9`.
     pub(crate) fn kill(&self) {
         let mut child = self.child.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(mut child) = child.take() {
-            // It may have ended by itself.
+            // It may already have exited.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -112,8 +112,8 @@ impl Drop for Server {
     }
 }
 
-/// A shell that waits for its input to end, which it does when this process is gone, and then ends the server and removes its
-/// directory.
+/// A shell that waits for the end of its input, which occurs when this process exits. It then kills
+/// the server and removes its directory.
 #[derive(Debug)]
 struct Guard {
     shell: Child,
@@ -146,7 +146,7 @@ impl Guard {
 impl Drop for Guard {
     fn drop(&mut self) {
         drop(self.shell.stdin.take());
-        // The shell ends by itself at once.
+        // The shell exits immediately.
         let _ = self.shell.wait();
     }
 }

@@ -1,7 +1,8 @@
-//! The suite that every store is run through: what [`CollectionStore`] promises, whatever is below it.
+//! The conformance suite for stores. It checks the guarantees of [`CollectionStore`] on any back
+//! end.
 //!
-//! Run it with a store that works, and with one that fails in the ways that a store may ([`crate::faulty`]): the promises are the
-//! same.
+//! Run it with a working store, and with one that injects the permitted failures
+//! ([`crate::faulty`]). The guarantees are the same.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -20,10 +21,10 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use std::fmt;
 
-/// A promise that was not kept.
+/// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Which promise.
+    /// The name of the guarantee.
     pub rule: &'static str,
     /// What happened.
     pub detail: String,
@@ -37,10 +38,10 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// What a check gives.
+/// The result of a check.
 type Check = Result<(), Violation>;
 
-/// The cluster that the suite's layers are of.
+/// The cluster that the suite's layers belong to.
 const CLUSTER: ClusterId = ClusterId([0xc0; 16]);
 
 /// Runs every check against an empty collection. `raw` reaches the same objects and injects no
@@ -79,7 +80,7 @@ fn kept<T>(rule: &'static str, result: Result<T, impl fmt::Display>) -> Result<T
     })
 }
 
-/// Requires an error of a kind.
+/// Requires an error with the given code.
 fn refused<T>(
     rule: &'static str,
     result: Result<T, Fault>,
@@ -125,7 +126,7 @@ fn data_name(job: u64, sequence: u32) -> DataName {
     DataName::new(task, Epoch(1), sequence)
 }
 
-/// A span file of so many rows, whose values start with `salt`.
+/// Builds a span file of `rows` rows, whose values start with `salt`.
 fn span_file(rows: u32, salt: u8) -> Result<(Vec<Bytes>, SpanFileSummary), Fault> {
     let mut writer = SpanFileWriter::new(SpanFileOptions {
         block_size: 1 << 10,
@@ -188,7 +189,7 @@ async fn put(
     store.put_data(path, name, chunks, &summary).await
 }
 
-/// Writes objects and a part that names all but the last, and gives the manifest of it, uncommitted.
+/// Writes objects and a part that lists all but the last one. Returns the uncommitted manifest.
 async fn prepare(
     store: &CollectionStore,
     path: &LayerPath,
@@ -263,7 +264,7 @@ async fn an_object_is_put_once(store: &CollectionStore) -> Check {
         ErrorCode::AlreadyExists,
     )?;
     let bytes = kept(RULE, store.get_verified(&path, &object).await)?;
-    // What is stored is longer, if it is encrypted.
+    // Compare the content, because an encrypted object is longer in the store.
     let (chunks, _) = kept(RULE, span_file(100, 1))?;
     ensure(RULE, bytes == chunks.concat(), || {
         format!("{} bytes", bytes.len())
@@ -367,7 +368,7 @@ async fn a_chain_is_listed_in_order(store: &CollectionStore, raw: &dyn ObjectSto
         parent = kept(RULE, store.commit_layer(&manifest).await)?;
         expected.push(path);
     }
-    // Half-written: claimed, with objects, without a manifest.
+    // A half-written layer has a claim and objects, but no manifest.
     let half = incremental_subdir(at(90_000).wall, at(90_010).wall);
     let half = LayerPath::incremental(base.full.clone(), half);
     kept(RULE, prepare(store, &half, 99, at(90_010), 2).await)?;
@@ -378,7 +379,7 @@ async fn a_chain_is_listed_in_order(store: &CollectionStore, raw: &dyn ObjectSto
     let last = chain.last().map(|layer| layer.digest);
     ensure(RULE, last == Some(parent.digest), || format!("{last:?}"))?;
 
-    // A damaged manifest breaks the chain where it stands, and no earlier.
+    // A damaged manifest breaks the chain at that layer, and no earlier.
     let own = incremental_subdir(at(90_000).wall, at(90_020).wall);
     let damaged = LayerPath::incremental(base.full.clone(), own);
     let key = Path::from(format!("{damaged}/MANIFEST"));
@@ -390,7 +391,7 @@ async fn a_chain_is_listed_in_order(store: &CollectionStore, raw: &dyn ObjectSto
     let last = chain.last().map(|layer| layer.digest);
     ensure(RULE, last == Some(parent.digest), || format!("{last:?}"))?;
 
-    // A backup is chosen by its id, and what came after it does not count.
+    // Choosing a backup by its id excludes the later layers.
     let id = BackupId::of(&base);
     let chosen = kept(RULE, store.choose(&id.to_string()).await)?;
     let earlier = kept(RULE, store.load_chosen(&chosen).await)?;
@@ -403,7 +404,7 @@ async fn a_chain_is_listed_in_order(store: &CollectionStore, raw: &dyn ObjectSto
     let chosen = kept(RULE, store.choose(&missing.to_string()).await)?;
     refused(RULE, store.load_chosen(&chosen).await, ErrorCode::NotFound)?;
 
-    // An incremental moves no pointer; a later full does.
+    // A later full moves the LATEST pointer, but an incremental does not.
     let (newer, _) = kept(RULE, prepare(store, &full_path(100), 100, at(100), 1).await)?;
     kept(RULE, store.commit_layer(&newer).await)?;
     let latest = kept(RULE, store.resolve_subdir("latest").await)?;
@@ -452,7 +453,7 @@ async fn a_sweep_removes_what_no_manifest_names(
     raw: &dyn ObjectStore,
 ) -> Check {
     const RULE: &str = "a sweep removes what no manifest names";
-    // A finished layer keeps what it names; the last object is named by nothing.
+    // A finished layer keeps the objects that it lists. The last object is not listed.
     let path = full_path(300);
     let (manifest, entries) = kept(RULE, prepare(store, &path, 300, at(300), 4).await)?;
     kept(RULE, store.commit_layer(&manifest).await)?;
@@ -473,7 +474,7 @@ async fn a_sweep_removes_what_no_manifest_names(
     })?;
     kept(RULE, store.get_verified(&path, &foreign).await)?;
 
-    // An unfinished one goes, with its claim, and only for the job that owns it.
+    // An unfinished layer is removed with its claim, but only by the job that owns it.
     let path = full_path(310);
     kept(RULE, prepare(store, &path, 310, at(310), 3).await)?;
     let report = kept(RULE, store.sweep_layer(&path, claim(311)).await)?;

@@ -15,16 +15,16 @@ use std::fmt::{self, Debug, Display};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What is being asked of a store, or what is passing through an answer.
+/// A store operation, or one item of a streamed response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StoreOp {
     /// An object is written.
     Put,
-    /// An object, or a range of it, is asked for.
+    /// An object, or a range of it, is requested.
     Get,
-    /// Only its description is asked for.
+    /// Only an object's metadata is requested.
     Head,
-    /// The next piece of an object is delivered.
+    /// The next chunk of an object is delivered.
     Chunk,
     /// A directory is listed.
     List,
@@ -34,47 +34,49 @@ pub enum StoreOp {
     Delete,
 }
 
-/// What goes wrong.
+/// A fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoreFault {
     /// The operation is refused, and has no effect.
     Reject,
     /// The operation is not permitted, and has no effect.
     Deny,
-    /// The operation takes effect, and its answer is lost.
+    /// The operation takes effect, but its response is lost.
     LoseAnswer,
-    /// The store has no room ([`StoreOp::Put`] only; elsewhere like [`StoreFault::Reject`]).
+    /// The store is full ([`StoreOp::Put`] only; otherwise like [`StoreFault::Reject`]).
     Full,
     /// The object ends here ([`StoreOp::Chunk`] only).
     Truncate,
-    /// One bit of the piece is flipped ([`StoreOp::Chunk`] only): this one, counted from its start, modulo its length.
+    /// Flips one bit of the chunk ([`StoreOp::Chunk`] only). The value is the bit's index from the
+    /// start, modulo the chunk's length.
     Flip(u64),
 }
 
-/// What happens to one operation.
+/// The delay and fault for one operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Injection {
-    /// How long it waits first.
+    /// The delay before the operation.
     pub delay: Duration,
-    /// What goes wrong then.
+    /// The fault that follows the delay.
     pub fault: Option<StoreFault>,
 }
 
 impl Injection {
-    /// Nothing happens.
+    /// No delay and no fault.
     pub const NONE: Self = Self {
         delay: Duration::ZERO,
         fault: None,
     };
 }
 
-/// Decides what goes wrong. Asked before each operation, and before each piece inside a stream, in the order in which they happen.
+/// Decides which faults to inject. It is called in order before each operation, and before each
+/// item of a stream.
 pub trait FaultPlan: Debug + Send + Sync {
-    /// What happens to this operation on this object (for listings: this directory).
+    /// Returns the injection for this operation on this object, or on this directory for a listing.
     fn next(&self, operation: StoreOp, path: &str) -> Injection;
 }
 
-/// A store that passes everything on to another one, except what its plan says.
+/// A store that forwards all calls to another, and injects the faults of its plan.
 #[derive(Clone)]
 pub struct FaultyStore {
     inner: Arc<dyn ObjectStore>,
@@ -82,13 +84,13 @@ pub struct FaultyStore {
 }
 
 impl FaultyStore {
-    /// Puts a plan before a store.
+    /// Wraps a store with a fault plan.
     #[must_use]
     pub fn new(inner: Arc<dyn ObjectStore>, plan: Arc<dyn FaultPlan>) -> Self {
         Self { inner, plan }
     }
 
-    /// Waits as the plan says, and gives the fault, if any.
+    /// Sleeps for the planned delay, and returns the fault, if any.
     async fn gate(&self, operation: StoreOp, path: &str) -> Option<StoreFault> {
         let Injection { delay, fault } = self.plan.next(operation, path);
         if !delay.is_zero() {
@@ -97,7 +99,7 @@ impl FaultyStore {
         fault
     }
 
-    /// Runs an operation through the gate.
+    /// Runs an operation with its planned delay and fault.
     async fn through<T>(
         &self,
         operation: StoreOp,
@@ -173,7 +175,7 @@ fn lost(what: &'static str) -> Error {
 }
 
 impl Debug for FaultyStore {
-    /// Not what is in it: a store in memory would print all rows that it holds.
+    /// Omits the inner store, because an in-memory store would print all its rows.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FaultyStore")
             .field("plan", &self.plan)

@@ -1,4 +1,4 @@
-//! A way to a server that fails, or that speaks with an accent.
+//! A proxy that injects faults or translates between protocol dialects.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -20,37 +20,37 @@ use tokio::task::AbortHandle;
 
 type Body = BoxBody<Bytes, io::Error>;
 
-/// What becomes of a request.
+/// The proxy's action for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Act {
-    /// It goes its way.
+    /// Forwards the request unchanged.
     Pass,
-    /// The server is said to be overloaded, and never hears of it.
+    /// Responds that the server is overloaded, without forwarding the request.
     SlowDown,
-    /// The request is answered with an error of this status and code, and the server never hears of it.
+    /// Responds with an error of this status and code, without forwarding the request.
     Refuse(StatusCode, &'static str),
-    /// The server does what was asked, and its answer is replaced by an error.
+    /// Forwards the request, but replaces the response with an error.
     FailAfter,
-    /// The answer ends after so many bytes of its body, and the connection with it.
+    /// Closes the connection after this many bytes of the response body.
     Cut(usize),
-    /// The credentials are said to have expired.
+    /// Responds that the credentials have expired.
     Expired,
-    /// Nobody ever answers.
+    /// Never responds.
     Hang,
 }
 
-/// What a proxy does to requests and answers.
+/// The proxy's handling of requests and responses.
 pub trait Behaviour: Debug + Send + Sync + 'static {
-    /// Changes a request, and says what becomes of it.
+    /// Modifies a request, and returns the action for it.
     fn request(&self, request: &mut http::request::Parts) -> Act;
 
-    /// Changes an answer.
+    /// Modifies a response.
     fn answer(&self, answer: &mut http::response::Parts) {
         let _ = answer;
     }
 }
 
-/// Faults that are told in advance: the first for the first request of its method, and so on.
+/// A script of faults. The first applies to the first request of its method, and so on.
 #[derive(Debug, Default)]
 pub struct Faults {
     script: Mutex<VecDeque<(Method, Act)>>,
@@ -58,19 +58,19 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Adds to what is to come.
+    /// Appends faults to the script.
     pub fn expect(&self, method: Method, acts: impl IntoIterator<Item = Act>) {
         let mut script = self.script.lock().unwrap_or_else(PoisonError::into_inner);
         script.extend(acts.into_iter().map(|act| (method.clone(), act)));
     }
 
-    /// How many faults are still to come.
+    /// Returns the number of faults left in the script.
     pub fn left(&self) -> usize {
         let script = self.script.lock().unwrap_or_else(PoisonError::into_inner);
         script.len()
     }
 
-    /// How many requests came since the last question.
+    /// Returns the number of requests since the last call.
     pub fn requests(&self) -> u64 {
         self.requests.swap(0, Ordering::Relaxed)
     }
@@ -88,8 +88,9 @@ impl Behaviour for Faults {
     }
 }
 
-/// Makes a server of Amazon's protocol take requests as Google's clients send them. It turns what objects must not exist for into
-/// Amazon's words, and gives each answer the generation that those clients want to see.
+/// Adapts requests from Google's clients for an S3 server. It translates the "must not exist"
+/// condition into Amazon's form, and adds the generation that those clients expect to each
+/// response.
 #[derive(Debug, Default)]
 pub struct GoogleAdapter;
 
@@ -121,7 +122,7 @@ impl Behaviour for GoogleAdapter {
     }
 }
 
-/// Passes requests on to a port of 127.0.0.1. Needs the runtime that it was started in.
+/// Forwards requests to a port of 127.0.0.1. It needs the runtime in which it was started.
 #[derive(Debug)]
 pub struct Proxy {
     port: u16,
@@ -129,10 +130,10 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts to accept.
+    /// Starts accepting connections.
     ///
     /// # Panics
-    /// Without a free port.
+    /// If there is no free port.
     pub async fn start(to: u16, behaviour: Arc<dyn Behaviour>) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
@@ -144,7 +145,7 @@ impl Proxy {
                         let behaviour = Arc::clone(&behaviour);
                         async move { Ok::<_, Infallible>(pass(to, behaviour, request).await) }
                     });
-                    // A connection that ends is no loss: it was cut on purpose, or nobody needs it any more.
+                    // Ignore errors. The connection was cut on purpose or is no longer needed.
                     let _ = hyper::server::conn::http1::Builder::new()
                         .serve_connection(TokioIo::new(client), service)
                         .await;
@@ -157,7 +158,7 @@ impl Proxy {
         }
     }
 
-    /// Where it listens.
+    /// Returns the proxy's URL.
     #[must_use]
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
@@ -191,7 +192,7 @@ async fn pass(
     behaviour.answer(&mut parts);
     match act {
         Act::FailAfter => {
-            // All of it has been done.
+            // Let the server complete the whole request.
             let _ = body.collect().await;
             error(StatusCode::INTERNAL_SERVER_ERROR, "InternalError")
         }
@@ -209,7 +210,7 @@ async fn forward(to: u16, request: Request<Incoming>) -> Result<Response<Incomin
     sender.send_request(request).await.map_err(io::Error::other)
 }
 
-/// An error as S3 words it.
+/// Builds an error response in S3's format.
 fn error(status: StatusCode, code: &str) -> Response<Body> {
     let text = format!("<Error><Code>{code}</Code><Message>told to</Message></Error>");
     let body = Full::new(Bytes::from(text)).map_err(|never| match never {});
@@ -229,7 +230,7 @@ fn cut(body: Incoming, after: usize) -> Body {
         left -= piece.len();
         Ok(Frame::data(piece))
     });
-    // Whatever is left of it, the end does not come.
+    // Fail the stream instead of ending it, however much of the body is left.
     let end = futures::stream::once(async { Err(io::Error::other("cut")) });
     BodyExt::boxed(StreamBody::new(pieces.chain(end)))
 }

@@ -11,14 +11,14 @@ use crate::child::{Server, installed};
 use crate::encoded;
 use crate::signed::{ACCESS_KEY, REGION, SECRET_KEY, request, send};
 
-/// How a server is started.
+/// The options for starting a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SeaweedOptions {
-    /// Whoever comes may do everything: the server looks at no signature.
+    /// Whether the server ignores signatures and allows everything.
     pub anonymous: bool,
 }
 
-/// The role that a server has.
+/// The role that a server defines.
 const ROLE: &str = "arn:aws:iam::role/backup";
 
 /// A running server.
@@ -34,7 +34,7 @@ pub struct Seaweed {
 }
 
 impl Seaweed {
-    /// The server of this test binary, started by whoever asks first.
+    /// Returns this test binary's server, and starts it on first use.
     #[must_use]
     pub fn shared() -> &'static Self {
         static SHARED: OnceLock<Seaweed> = OnceLock::new();
@@ -44,7 +44,7 @@ impl Seaweed {
     /// Starts a server.
     ///
     /// # Panics
-    /// With its log, if it does not answer.
+    /// If it does not respond. The message includes its log.
     #[must_use]
     pub fn start(options: SeaweedOptions) -> Self {
         let server = Server::place("holdfast-weed-");
@@ -93,7 +93,8 @@ impl Seaweed {
         self.server.wait(self.s3, || self.takes_objects());
     }
 
-    /// A port that is open does not mean that there is room for objects yet.
+    /// Returns whether the server accepts objects. An open port does not imply that it has storage
+    /// yet.
     fn takes_objects(&self) -> bool {
         let put = |path: &str| {
             let sent = send(request(Method::PUT, &format!("{}/{path}", self.endpoint())));
@@ -103,69 +104,69 @@ impl Seaweed {
         (bucket || put("ready/x")) && put("ready/x")
     }
 
-    /// Ends the server at once, as `kill -9` does. What it had answered is on its disk.
+    /// Kills the server, like `kill -9`. Acknowledged writes are on its disk.
     pub fn kill(&self) {
         self.server.kill();
     }
 
-    /// Starts it again, on the same ports and with what is on its disk.
+    /// Restarts the server on the same ports, with its existing data.
     ///
     /// # Panics
-    /// With its log, if it does not answer.
+    /// If it does not respond. The message includes its log.
     pub fn restart(&self) {
         self.kill();
         self.launch();
     }
 
-    /// Its port for plain HTTP.
+    /// Returns the port for plain HTTP.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.s3
     }
 
-    /// Where it speaks plain HTTP.
+    /// Returns the plain HTTP endpoint.
     #[must_use]
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.s3)
     }
 
-    /// Where it speaks TLS.
+    /// Returns the TLS endpoint.
     #[must_use]
     pub fn secure_endpoint(&self) -> String {
         format!("https://localhost:{}", self.https)
     }
 
-    /// What its TLS is to be trusted by, as PEM.
+    /// Returns the PEM certificate to trust for TLS.
     #[must_use]
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
-    /// The secret of its one user, to look for it where it must not be.
+    /// Returns the secret of the only user, for checks that it has not leaked.
     #[must_use]
     pub fn secret(&self) -> &'static str {
         SECRET_KEY
     }
 
-    /// The role that its user may assume.
+    /// Returns the role that the user may assume.
     #[must_use]
     pub fn role(&self) -> &'static str {
         ROLE
     }
 
-    /// A new bucket, with the name that it got.
+    /// Creates a bucket and returns its name.
     ///
     /// # Panics
-    /// The server refuses.
+    /// If the server refuses.
     #[must_use]
     pub fn bucket(&self) -> String {
         self.make_bucket(false)
     }
 
-    /// The same, with object lock; objects are retained only as they say themselves.
+    /// Creates a bucket with object lock and no default retention, and returns its name.
     ///
     /// # Panics
-    /// The server refuses.
+    /// If the server refuses.
     #[must_use]
     pub fn locked_bucket(&self) -> String {
         self.make_bucket(true)
@@ -186,10 +187,10 @@ impl Seaweed {
         name
     }
 
-    /// Gives a bucket a retention that all its objects get.
+    /// Sets the default retention for all objects of a bucket.
     ///
     /// # Panics
-    /// The server refuses.
+    /// If the server refuses.
     pub fn retain(&self, bucket: &str, mode: &str, days: u32) {
         let body = format!(
             "<ObjectLockConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
@@ -204,20 +205,20 @@ impl Seaweed {
         assert!(answer.0.is_success(), "{answer:?}");
     }
 
-    /// A header of an object, as the server keeps it.
+    /// Returns the retention that the server has stored for an object.
     ///
     /// # Panics
-    /// Nobody answers.
+    /// If the server does not respond.
     #[must_use]
     pub fn retention(&self, bucket: &str, key: &str) -> String {
         let url = format!("{}/{bucket}/{key}?retention=", self.endpoint());
         send(request(Method::GET, &url)).expect("an answer").1
     }
 
-    /// All versions of a bucket's objects, as the server lists them.
+    /// Lists all versions of a bucket's objects.
     ///
     /// # Panics
-    /// Nobody answers.
+    /// If the server does not respond.
     #[must_use]
     pub fn versions(&self, bucket: &str) -> Vec<(String, String)> {
         let url = format!("{}/{bucket}?versions=", self.endpoint());
@@ -231,10 +232,10 @@ impl Seaweed {
             .collect()
     }
 
-    /// Whether a version of an object can be removed for good.
+    /// Returns whether a version of an object can be removed permanently.
     ///
     /// # Panics
-    /// Nobody answers.
+    /// If the server does not respond.
     #[must_use]
     pub fn lets_go(&self, bucket: &str, key: &str, version: &str) -> bool {
         let url = format!(
@@ -246,13 +247,14 @@ impl Seaweed {
         status.is_success()
     }
 
-    /// A URI of a collection in a bucket, with the user's keys; `more` are further parameters.
+    /// Returns the URI of a collection in a bucket, with the user's keys. `more` contains
+    /// additional parameters.
     #[must_use]
     pub fn uri(&self, bucket: &str, more: &str) -> String {
         self.uri_at(&self.endpoint(), bucket, more)
     }
 
-    /// The same by another way to the server.
+    /// Returns the URI of a collection in a bucket, through another endpoint.
     #[must_use]
     pub fn uri_at(&self, endpoint: &str, bucket: &str, more: &str) -> String {
         let parameters = format!(

@@ -1,4 +1,4 @@
-//! Requests that object stores' clients do not make: buckets, and versions of objects.
+//! Requests for buckets and object versions, which object store clients do not make.
 
 use http::{Method, StatusCode};
 use object_store::ClientOptions;
@@ -11,7 +11,7 @@ pub(crate) const ACCESS_KEY: &str = "ak";
 pub(crate) const SECRET_KEY: &str = "holdfast-canary-s3-secret";
 pub(crate) const REGION: &str = "us-east-1";
 
-/// Runs something on a runtime of its own: tests may be inside of one.
+/// Runs a future on its own runtime, because the test may already be inside one.
 pub(crate) fn apart<T: Send>(work: impl Future<Output = T> + Send) -> T {
     std::thread::scope(|scope| {
         let run = || {
@@ -38,7 +38,7 @@ pub(crate) fn request(method: Method, url: &str) -> HttpRequest {
     request
 }
 
-/// Sends a request signed as S3 wants it. `None`: nobody answers.
+/// Sends a request with an S3 signature. Returns `None` if there is no response.
 pub(crate) fn send(mut request: HttpRequest) -> Option<(StatusCode, String)> {
     let credential = AwsCredential {
         key_id: ACCESS_KEY.to_owned(),
@@ -51,7 +51,7 @@ pub(crate) fn send(mut request: HttpRequest) -> Option<(StatusCode, String)> {
     plain(request)
 }
 
-/// Sends a request as it is.
+/// Sends a request unchanged.
 pub(crate) fn plain(request: HttpRequest) -> Option<(StatusCode, String)> {
     apart(async move {
         let answer = client().execute(request).await.ok()?;

@@ -1,8 +1,12 @@
-//! The committer: workers' reports become raft entries, many at a time, and are acknowledged when they are committed.
+//! The committer batches workers' reports into Raft entries, and acknowledges them once they are
+//! committed.
 //!
-//! One proposal is in flight at a time; what arrives meanwhile makes up the next one. So a single report waits for nobody, and under load
-//! the batches grow until the log's fsync is no longer what limits. Back-pressure: a report takes one of [`QUEUE_CAPACITY`] places,
-//! held until it is acknowledged; a session that finds none stops reading from its worker.
+//! One proposal is in flight at a time, and the reports that arrive meanwhile form the next one. A
+//! single report therefore never waits, and under load the batches grow until the log's fsync is no
+//! longer the bottleneck.
+//!
+//! Back-pressure: a report holds one of [`QUEUE_CAPACITY`] slots until it is acknowledged. A
+//! session that finds no free slot stops reading from its worker.
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, WrapFuture};
 use holdfast_ledger::{Action, Outcome, Report, ReportOutcome};
@@ -17,41 +21,43 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 
-/// Reports that may be waiting or in flight together.
+/// The maximum number of reports that are queued or in flight.
 const QUEUE_CAPACITY: usize = 16_384;
-/// Bytes of them, as they came over the wire: many reports are small, and what many large ones take must not grow with their number.
+/// The maximum wire size of those reports, in bytes. Many reports are small, but the memory for
+/// large ones must not grow with their number.
 const QUEUE_BYTES: u32 = 32 << 20;
-/// Reports in one proposal.
+/// The maximum number of reports in one proposal.
 const MAX_BATCH: usize = 4096;
-/// Bytes of reports in one proposal, as they came over the wire. What raft takes is larger ([`holdfast_raft::MAX_COMMAND_SIZE`]), so
-/// that a batch that is this long, and one more report, fit.
+/// The maximum wire size of the reports in one proposal, in bytes. Raft's limit
+/// ([`holdfast_raft::MAX_COMMAND_SIZE`]) is larger, so that a batch of this size plus one more
+/// report fits.
 const MAX_BATCH_BYTES: usize = 1 << 20;
-/// The longest report, in bytes as it came over the wire.
+/// The maximum wire size of one report, in bytes.
 pub(crate) const MAX_REPORT_BYTES: usize = 1 << 20;
-/// Between two attempts to propose the same batch.
+/// The pause between two attempts to propose the same batch.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Mailbox places beyond the queue's, for the actor's own messages.
+/// The mailbox capacity beyond the queue's, for the actor's own messages.
 const SPARE_MAIL: usize = 16;
 
 const _: () = assert!(MAX_REPORT_BYTES < QUEUE_BYTES as usize);
 const _: () = assert!(MAX_BATCH_BYTES + MAX_REPORT_BYTES < holdfast_raft::MAX_COMMAND_SIZE);
 
-/// A report on its way into the ledger.
+/// A report that waits to be committed to the ledger.
 #[derive(Debug)]
 pub(crate) struct IncomingReport {
-    /// Who speaks.
+    /// The reporting worker.
     pub(crate) worker: WorkerId,
-    /// Which life of it.
+    /// The worker's incarnation.
     pub(crate) incarnation: Incarnation,
     /// The report's number within its lease.
     pub(crate) sequence: u64,
-    /// What it says.
+    /// The content of the report.
     pub(crate) report: Report,
-    /// Its length on the wire.
+    /// The wire size in bytes.
     pub(crate) bytes: usize,
 }
 
-/// The way to the committer. Cheap to clone.
+/// A handle to the committer. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Committer {
     actor: Supervised<CommitterActor>,
@@ -59,7 +65,8 @@ pub(crate) struct Committer {
     room: Arc<Semaphore>,
 }
 
-/// The committer does not take the report: it is being started again, or the term is over. The worker will repeat it.
+/// The committer did not accept the report, because it is restarting or the term is over. The
+/// worker will resend it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CommitterUnavailable;
 
@@ -70,7 +77,8 @@ impl Committer {
         let over = term.over.clone();
         let actor = supervise("committer", Backoff::default(), over, move || {
             if restarted {
-                // What was queued is lost: reconnecting workers repeat what was not acknowledged.
+                // The queue is lost. Workers resend their unacknowledged reports when they
+                // reconnect.
                 term.sessions.cut_all();
             }
             restarted = true;
@@ -88,7 +96,7 @@ impl Committer {
         }
     }
 
-    /// Queues a report, waiting for a place and for room.
+    /// Queues a report, after waiting for a free slot and enough byte capacity.
     pub(crate) async fn submit(
         &self,
         incoming: IncomingReport,
@@ -114,7 +122,7 @@ impl Committer {
 /// The permits for one queue entry and for the bytes of its report.
 type QueuePermits = (OwnedSemaphorePermit, OwnedSemaphorePermit);
 
-/// A report with its place in the queue.
+/// A report with its queue permits.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 struct Submit {
@@ -146,7 +154,7 @@ impl Handler<Submit> for CommitterActor {
         self.queue.push_back(message);
         if !self.in_flight {
             self.in_flight = true;
-            // Not at once: what else is in the mailbox already comes along.
+            // Flush through the mailbox, so that the reports already in it join this batch.
             context.notify(Flush);
         }
     }
@@ -173,7 +181,7 @@ impl Handler<Flush> for CommitterActor {
     }
 }
 
-/// The reports of the next proposal, within its bounds.
+/// Takes the reports of the next proposal, within its limits.
 fn take_batch(queue: &mut VecDeque<Submit>) -> Vec<Submit> {
     let mut batch = Vec::new();
     let mut bytes = 0;
@@ -187,19 +195,19 @@ fn take_batch(queue: &mut VecDeque<Submit>) -> Vec<Submit> {
     batch
 }
 
-/// Whom a report's acknowledgement goes to, and how it names the report.
+/// The recipient of an acknowledgement, and the report that it identifies.
 struct AckTarget {
     worker: WorkerId,
     incarnation: Incarnation,
     sequence: u64,
     task: TaskId,
     epoch: Epoch,
-    /// Given back with the acknowledgement.
+    /// Released with the acknowledgement.
     _place: QueuePermits,
 }
 
-/// Proposes a batch until it is known what became of it, then acknowledges. A repetition after a lost answer is harmless: a
-/// report that counts already is accepted again.
+/// Proposes a batch until its outcome is known, and then acknowledges it. A retry after a lost
+/// response is harmless, because an already applied report is accepted again.
 async fn commit(core: Arc<Core>, term: Arc<LeaderTerm>, batch: Vec<Submit>) {
     let (addressees, reports): (Vec<AckTarget>, Vec<Report>) =
         batch.into_iter().map(address).unzip();
@@ -263,7 +271,7 @@ fn acknowledge(term: &LeaderTerm, to: AckTarget, outcome: ReportOutcome) {
         accepted: fault.is_none(),
         fault: fault.as_ref().map(fault_to_wire),
     };
-    // A worker without a stream repeats the report when it is back.
+    // A worker without a stream resends the report when it reconnects.
     let _ = term.sessions.send(
         &to.worker,
         to.incarnation,

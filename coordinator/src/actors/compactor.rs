@@ -1,6 +1,8 @@
-//! The compactor: after a schedule's incremental it looks whether layers of the chain are due to be merged, and submits that.
+//! The compactor checks after each scheduled incremental whether layers of the chain are due to be
+//! merged, and submits the compaction.
 //!
-//! Which ones is a function of the chain, so a leader that has forgotten what it looked at looks again, and finds the same or nothing.
+//! The layers to merge are a function of the chain. A leader that has lost track of its checks
+//! repeats them, and finds the same layers or none.
 
 use holdfast_ledger::{Ledger, ScheduleRecord, Setting};
 use holdfast_proto::v1;
@@ -16,7 +18,7 @@ use crate::location::written;
 use crate::schedule::{former_rings, open_keys};
 use crate::submit::submit_due_compaction;
 
-/// How often it is looked for runs that have ended. Nobody waits for it.
+/// The interval between checks for finished runs. Nothing waits for a compaction.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// Starts the compactor of a leader term.
@@ -50,7 +52,7 @@ async fn submit_due(core: &Core, seen: &mut BTreeMap<ScheduleId, JobId>) {
 struct SuccessfulRun {
     record: ScheduleRecord,
     job: JobId,
-    /// The chain that it went on with.
+    /// The chain that the run extended.
     full: String,
 }
 
@@ -70,7 +72,8 @@ fn ended_runs(ledger: &Ledger) -> impl Iterator<Item = SuccessfulRun> {
 }
 
 impl SuccessfulRun {
-    /// Has its chain compacted if that is due. `false` if it has to be looked at again.
+    /// Submits a compaction of the chain if one is due. Returns `false` if the check must be
+    /// retried.
     async fn is_settled(&self, core: &Core, least: usize) -> bool {
         let schedule = self.record.id;
         match self.submit(core, least).await {
@@ -79,7 +82,7 @@ impl SuccessfulRun {
                 tracing::debug!(%schedule, job = submitted.job, "a chain is compacted");
                 true
             }
-            // Sources whose layers cannot be merged are no news.
+            // Some sources cannot merge their layers, which is not worth logging.
             Err(fault) if fault.code == ErrorCode::Unsupported => true,
             Err(fault) if fault.is_retryable() => {
                 tracing::debug!(%schedule, chain = %self.full, %fault, "a chain is not compacted yet");

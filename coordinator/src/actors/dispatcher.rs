@@ -1,6 +1,6 @@
-//! The dispatcher: leases ready tasks to workers. It plans ([`crate::plan`]), proposes all grants of a plan as one command, and tells the
-//! workers whose leases were committed. A worker that is not told, because its stream broke in between, is told when it is back,
-//! or expires.
+//! The dispatcher leases ready tasks to workers. It computes a plan ([`crate::plan`]), proposes all
+//! its grants as one command, and notifies the workers of the committed leases. A worker whose
+//! stream broke in between is notified when it reconnects, or expires.
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, WrapFuture};
 use holdfast_ledger::{Action, Grant, Ledger, Outcome, ReadyTask, WorkerRecord};
@@ -17,20 +17,23 @@ use crate::leader_term::LeaderTerm;
 use crate::plan::{Assignment, JobDemand, TaskDemand, WorkerView, assign, spread};
 use crate::worker_backoffs::WorkerBackoffs;
 
-/// Leases in one command. What is left is granted by the next one, right after.
+/// The maximum number of leases in one command. The next command grants the rest immediately
+/// afterwards.
 const MAX_GRANTS: usize = 1024;
-/// How often it looks again although nothing has changed: tasks whose backoff is over become due without a command.
+/// The interval between rounds when nothing has changed. A task's backoff ends without any command.
 const TICK: Duration = Duration::from_millis(250);
-/// After a proposal that failed.
+/// The pause after a failed proposal.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The longest backoff of a failed task here, whatever the wall clocks say: a clock that jumped must not stop a job.
+/// The maximum backoff of a failed task, regardless of wall clocks. A clock jump must not stall a
+/// job.
 const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
-/// The most backoffs that are remembered; further tasks are retried at once.
+/// The maximum number of tracked backoffs. Further tasks are retried immediately.
 const MAX_BACKOFFS: usize = 10_000;
-/// Ready tasks of one member that are looked at in one plan beyond those that are needed: those in backoff stand in the way.
+/// How many ready tasks per member a plan scans beyond those it needs, in order to skip tasks in
+/// backoff.
 const MAX_LOOK: usize = 1024;
 
-/// The way to the dispatcher.
+/// A handle to the dispatcher.
 pub(crate) struct Dispatcher(Supervised<DispatcherActor>);
 
 impl Dispatcher {
@@ -51,7 +54,8 @@ impl Dispatcher {
         ))
     }
 
-    /// There may be something to lease. Cheap, and may be said too often; lost words are made up for by the tick.
+    /// Signals that tasks may be ready. This is cheap and spurious calls are harmless. The tick
+    /// makes up for lost signals.
     pub(crate) fn wake(&self) {
         let _ = self.0.try_send(Wake);
     }
@@ -88,7 +92,8 @@ impl Handler<Wake> for DispatcherActor {
 }
 
 impl DispatcherActor {
-    /// One plan and its grants, unless one is under way: then another one follows.
+    /// Computes one plan and proposes its grants. If a round is already running, schedules another
+    /// after it.
     fn round(&mut self, context: &mut Context<Self>) {
         if self.busy {
             self.again = true;
@@ -145,7 +150,8 @@ impl DispatcherActor {
     }
 }
 
-/// The tasks that are ready and not in backoff, of every job: of each member at most as many as there are free slots.
+/// Returns each job's ready tasks that are not in backoff, at most as many per member as there are
+/// free slots.
 fn demands(
     ledger: &Ledger,
     free: usize,
@@ -208,12 +214,12 @@ fn demands(
         .collect()
 }
 
-/// Whether a job loads rows into tables whose order is that in which they come.
+/// Returns whether a job loads rows into tables that store them in arrival order.
 fn is_load(spec: &JobSpec) -> bool {
     matches!(spec, JobSpec::Restore(restore) if restore.kind.is_logged())
 }
 
-/// Proposes leases, and tells the workers of those that were given.
+/// Proposes leases, and notifies the workers of those that were granted.
 async fn grant(core: Arc<Core>, term: Arc<LeaderTerm>, assignments: Vec<Assignment>) {
     let grants = assignments
         .iter()
@@ -230,7 +236,8 @@ async fn grant(core: Arc<Core>, term: Arc<LeaderTerm>, assignments: Vec<Assignme
             return;
         }
         Err(fault) => {
-            // If it took effect all the same, the workers are told when the ledger is compared with what they hold.
+            // If the proposal took effect anyway, the workers are notified when their leases are
+            // reconciled with the ledger.
             tracing::debug!(%fault, "leases not granted yet");
             tokio::time::sleep(RETRY_PAUSE).await;
             return;
@@ -262,16 +269,16 @@ fn tell(core: &Core, term: &LeaderTerm, assignment: &Assignment) {
     }
 }
 
-/// The present, on both clocks.
+/// The current time on both clocks.
 #[derive(Debug, Clone, Copy)]
 struct Now {
     wall: Timestamp,
     monotonic: Duration,
 }
 
-/// When the backoff of each failed task ends, on this node's monotonic clock. The ledger says it by
-/// the wall clock of whoever noted the failure; only the distance to the present is taken from it,
-/// once and within bounds.
+/// The end of each failed task's backoff, on this node's monotonic clock. The ledger records it on
+/// the wall clock of the node that noted the failure. Only the remaining time is taken from there,
+/// once and with an upper limit.
 #[derive(Debug, Default)]
 struct TaskBackoffs(BTreeMap<(TaskId, Timestamp), Duration>);
 
@@ -291,7 +298,8 @@ impl TaskBackoffs {
         !left.is_zero()
     }
 
-    /// Forgets backoffs that have been over for so long that their tasks must have been leased again, or never will be.
+    /// Forgets backoffs that ended so long ago that their tasks must have been leased again, or
+    /// never will be.
     fn forget_over(&mut self, now: Now) {
         self.0
             .retain(|_, until| *until + LONGEST_BACKOFF > now.monotonic);

@@ -1,5 +1,5 @@
-//! The actor that performs one kind of effect: everything pending is run until it has succeeded, a bounded number at once, each again after
-//! a growing backoff if it failed. What fails is shown with its job.
+//! The actor that performs one kind of effect. It runs each pending effect until it succeeds, with
+//! bounded concurrency and a growing backoff after failures. Failures are shown with their job.
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, WrapFuture};
 use futures::future::LocalBoxFuture;
@@ -20,9 +20,9 @@ const TICK: Duration = Duration::from_millis(50);
 /// Why an attempt at an effect did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum EffectError {
-    /// Not yet: nothing is wrong, it is only too early. Tried again without a word.
+    /// It is too early, but nothing is wrong. The effect is retried silently.
     Later,
-    /// It failed and may work another time.
+    /// The attempt failed, but a retry may succeed.
     Retry(Fault),
 }
 
@@ -34,27 +34,28 @@ impl From<Fault> for EffectError {
 
 /// Performs one kind of effect.
 pub(crate) trait EffectHandler: 'static {
-    /// Which effect.
+    /// Identifies one effect.
     type Key: Ord + Clone + Debug + Send + 'static;
 
-    /// What it does, as shown with the job: "writing the manifest".
+    /// Describes the effect for display with the job, for example "writing the manifest".
     fn describe(key: &Self::Key) -> &'static str;
 
-    /// The job that it belongs to, if any.
+    /// Returns the job that the effect belongs to, if any.
     fn job(key: &Self::Key) -> Option<JobId>;
 
-    /// How many are run at once.
+    /// The maximum number of effects that run at once.
     const AT_ONCE: usize;
 
-    /// Whether the log tells when it begins to fail, and when it works again. A job that waits for it meanwhile has lines of its own for that.
+    /// Whether to log the first failure and the recovery. A job that waits for an effect has its
+    /// own log lines for that.
     const IS_LOGGED: bool = false;
 
-    /// Makes it happen, and known to the ledger. Idempotent. A permanent error fails the job and is a success here: the effect is no
-    /// longer pending.
+    /// Performs the effect and records it in the ledger. Idempotent. A permanent error fails the
+    /// job and counts as success here, because the effect is no longer pending.
     fn perform(&self, key: Self::Key) -> LocalBoxFuture<'static, Result<(), EffectError>>;
 }
 
-/// The way to an effect runner. It takes the full list of what is pending, as often as it changes.
+/// A handle to an effect runner. It receives the full set of pending effects whenever that changes.
 pub(crate) struct EffectRunner<P: EffectHandler>(Supervised<RunnerActor<P>>);
 
 impl<P: EffectHandler> EffectRunner<P> {
@@ -81,7 +82,8 @@ impl<P: EffectHandler> EffectRunner<P> {
         }))
     }
 
-    /// Tells what is pending at present. Returns whether it was taken; if not, tell again.
+    /// Replaces the set of pending effects. Returns whether the runner accepted it. If not, the
+    /// caller must retry.
     pub(crate) fn set_pending(&self, pending: BTreeSet<P::Key>) -> bool {
         self.0.try_send(SetPending(pending)).is_ok()
     }
@@ -153,7 +155,8 @@ impl<P: EffectHandler> RunnerActor<P> {
             }
             Err(EffectError::Retry(fault)) => {
                 let failures = self.queue.failed(key, self.core.env.clock.monotonic());
-                // The first failure stands for all until it works again: an outage may last for a day.
+                // Warn only about the first failure until the effect recovers, because an outage
+                // may last a day.
                 match P::IS_LOGGED && failures == 1 {
                     true => {
                         tracing::warn!(%fault, effect = what, ?key, "effect failed, trying again")
@@ -162,7 +165,7 @@ impl<P: EffectHandler> RunnerActor<P> {
                         tracing::debug!(%fault, failures, effect = what, ?key, "effect failed, trying again");
                     }
                 }
-                // What was paused or cancelled meanwhile waits for nobody.
+                // A job that was paused or cancelled in the meantime is no longer waiting.
                 if let Some(job) = P::job(key).filter(|_| self.queue.is_pending(key)) {
                     let now = self.core.env.clock.now();
                     self.term.notes.record_error(job, what, now, fault);

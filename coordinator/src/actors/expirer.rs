@@ -1,7 +1,8 @@
-//! The expirer: removes chains that have expired, one after another for each job.
+//! The expirer removes expired chains, one at a time for each job.
 //!
-//! The ledger is told before a chain is touched and when it is gone. In between the job is neither paused nor over, so that nobody begins to read what
-//! is being removed; and whoever leads next does the same again, which changes nothing where it was done.
+//! The ledger records when the removal of a chain begins and when it is complete. In between, the
+//! job can neither pause nor end, so nothing starts to read a chain that is being removed. The next
+//! leader repeats the removal, which is idempotent.
 
 use futures::future::LocalBoxFuture;
 use holdfast_collection::{ExpiryMark, ExpiryReport};
@@ -63,7 +64,8 @@ async fn remove(core: &Core, job: JobId, chain: String) -> Result<(), EffectErro
     match core.replica.make(begin).await {
         Ok(()) => {}
         Err(fault) if fault.is_retryable() => return Err(fault.into()),
-        // Paused or cancelled in the meantime: the ledger says what is pending now.
+        // The job was paused or cancelled in the meantime. The ledger determines what is pending
+        // now.
         Err(fault) => {
             tracing::debug!(%job, %fault, "a chain is not removed");
             return Err(EffectError::Later);
@@ -106,9 +108,9 @@ fn find(core: &Core, job: JobId, chain: &str) -> Option<ChainToRemove> {
                     full: chain.to_owned(),
                     cluster,
                     job,
-                    // The job's own time: whoever leads writes the same mark.
+                    // Use the job's creation time, so that every leader writes the same mark.
                     at: found.created_at(),
-                    // Known when they are opened.
+                    // Filled in when the stores are opened.
                     stores: 0,
                 },
             }
@@ -124,11 +126,11 @@ async fn removed(core: &Core, to_remove: &ChainToRemove) -> Result<ExpiryReport,
         stores: store.location().stores().len(),
         ..to_remove.mark.clone()
     };
-    // Every call of it has a deadline of its own; how many there are depends on the chain.
+    // Each store call has its own deadline. The number of calls depends on the chain.
     store.expire_chain(&mark).await
 }
 
-/// What is said where something stayed.
+/// Returns the job note for objects that could not be removed.
 fn note(chain: &str, report: &ExpiryReport) -> Option<String> {
     let why = report.refusal.as_ref()?;
     Some(format!(

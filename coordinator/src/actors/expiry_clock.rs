@@ -1,8 +1,9 @@
-//! The expiry clock: has chains removed that their schedules no longer keep.
+//! The expiry clock submits the removal of chains that their schedules no longer keep.
 //!
-//! That it is due to look for them stands in the ledger, from a run's success on until the ledger is told what came of it. A leader that dies in
-//! between leaves a job under the expiry's own request key, which the next leader finds instead of making another. One collection is looked at
-//! after the other, and no two such jobs are under way in one.
+//! The ledger records an expiry as due from a run's success until its outcome is recorded. If the
+//! leader dies in between, the next one finds the job under the expiry's request key instead of
+//! creating another. Collections are processed one at a time, and a collection never has two such
+//! jobs running.
 
 use holdfast_types::ScheduleId;
 use std::collections::BTreeMap;
@@ -14,9 +15,9 @@ use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::retention::{ExpiryOutcome, due_expiries};
 
-/// How often it is looked what is due.
+/// The interval between checks for due expiries.
 const LOOK: Duration = Duration::from_secs(1);
-/// The backoff between two tries.
+/// The backoff between two attempts.
 const REST: Duration = Duration::from_secs(15);
 
 /// When each schedule's unfinished expiry was last tried, on the monotonic clock.

@@ -1,8 +1,10 @@
-//! The finisher: writes the parts of a backup's file list, and then its manifest, which makes the layer exist.
+//! The finisher writes the parts of a backup's file list, and then the manifest, which commits the
+//! layer.
 //!
-//! What is written is a pure function of the ledger ([`crate::manifest`]) and is put once: a leader that was thought dead and its
-//! successor write the same bytes, and whoever comes second finds its own. A manifest is only written while a quorum confirms
-//! that this node leads, so that a layer does not appear long after its job was cancelled and swept.
+//! The content is a pure function of the ledger ([`crate::manifest`]) and is written once. A leader
+//! that was presumed dead and its successor write the same bytes, so the second writer finds its
+//! own content. A manifest is written only while a quorum confirms that this node leads, so that a
+//! layer cannot appear long after its job was cancelled and swept.
 
 use futures::future::LocalBoxFuture;
 use holdfast_collection::{CollectionStore, PartName};
@@ -20,19 +22,19 @@ use crate::leader_term::LeaderTerm;
 use crate::manifest::{manifest_of, needs_parent, nothing_held, write_part};
 use crate::schedule::take_last_incremental;
 
-/// What is to be written.
+/// An object to write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Finish {
     /// A sealed part of a file list.
     Part {
-        /// Whose.
+        /// The backup job.
         job: JobId,
-        /// Which.
+        /// The number of the part.
         part: u32,
     },
     /// A manifest.
     Layer {
-        /// Whose.
+        /// The backup job.
         job: JobId,
     },
 }
@@ -78,13 +80,14 @@ impl EffectHandler for Finisher {
     }
 }
 
-/// A permanent error outside of any task: the job fails, and the effect is no longer pending.
+/// Fails a job after a permanent error outside any task. The effect is then no longer pending.
 pub(crate) async fn fail_job(core: &Core, job: JobId, fault: Fault) -> Result<(), EffectError> {
     tracing::debug!(%job, %fault, "job fails");
     match core.replica.make(Action::FailJob { job, fault }).await {
         Ok(()) => Ok(()),
         Err(fault) if fault.is_retryable() => Err(fault.into()),
-        // Paused, cancelled or over in the meantime: the ledger says what is pending now.
+        // The job was paused, cancelled or ended in the meantime. The ledger determines what is
+        // pending now.
         Err(fault) => {
             tracing::debug!(%job, %fault, "job cannot fail any more");
             Err(EffectError::Later)
@@ -92,7 +95,8 @@ pub(crate) async fn fail_job(core: &Core, job: JobId, fault: Fault) -> Result<()
     }
 }
 
-/// The running backup and its specification; `None` if it is something else by now.
+/// Applies `look` to a running backup and its specification. Returns `None` if the job is not, or
+/// no longer, a running backup.
 fn running_backup<T>(
     core: &Core,
     job: JobId,
@@ -113,7 +117,7 @@ fn running_backup<T>(
     })
 }
 
-/// Opens a backup's collection; errors that do not pass by themselves fail the job.
+/// Opens a backup's collection. A permanent error fails the job.
 async fn open(core: &Core, destination: &JobDestination) -> Result<CollectionStore, Fault> {
     let store = core
         .open_collection(&destination.collection, &destination.access)
@@ -122,7 +126,7 @@ async fn open(core: &Core, destination: &JobDestination) -> Result<CollectionSto
     Ok(store.with_envelope(envelope(&core.config.cluster_key, key)?))
 }
 
-/// Where a backup's objects go, and the key that they are encrypted with.
+/// A backup's collection, and the key that encrypts its objects.
 struct JobDestination {
     collection: String,
     access: CollectionAccess,
@@ -163,7 +167,7 @@ async fn part_of(core: &Core, job: JobId, part: u32) -> Result<(), EffectError> 
 
 /// A part of a file list that is to be written.
 struct SealedPart {
-    /// The number of the store that it and all that it lists are in.
+    /// The number of the store that holds the part and all objects that it lists.
     store: u16,
     destination: JobDestination,
     path: LayerPath,
@@ -199,8 +203,8 @@ async fn store_part(core: &Core, sealed: SealedPart) -> Result<PartRef, Fault> {
     })
 }
 
-/// Whether every object that the layer will name is there with its length: a layer that names what does not exist must not come
-/// to be.
+/// Checks that every object of the layer exists with the right length. A layer that names a missing
+/// object must not be committed.
 async fn check_objects(store: &CollectionStore, manifest: &Manifest) -> Result<(), Fault> {
     let report = store.check_presence(manifest).await?;
     match report.damaged.into_iter().next() {
@@ -262,7 +266,8 @@ async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(),
     }
 }
 
-/// The manifest of the layer that a backup continues, if only that says where its members start.
+/// Reads the manifest of a backup's parent layer, if only that manifest records where the members
+/// start.
 async fn parent_of(core: &Core, job: JobId) -> Result<Option<Manifest>, Fault> {
     let needed = running_backup(core, job, |_, spec| {
         let parent = needs_parent(spec)?;
@@ -277,7 +282,7 @@ async fn parent_of(core: &Core, job: JobId) -> Result<Option<Manifest>, Fault> {
     Ok(Some(core.bounded(what, loading).await?.manifest))
 }
 
-/// Writes a manifest; `None` if it is not sure any more that this node leads.
+/// Writes a manifest. Returns `None` if this node is no longer certain to be the leader.
 async fn store_manifest(
     core: &Core,
     destination: &JobDestination,
@@ -295,7 +300,8 @@ async fn store_manifest(
     core.bounded(what, commit).await.map(Some)
 }
 
-/// Tells the ledger. What it refuses has been overtaken by something else, and it says itself what is pending then.
+/// Records an effect in the ledger. A refusal means that another command came first, and the ledger
+/// then determines what is pending.
 async fn settle(core: &Core, action: Action) -> Result<(), EffectError> {
     match core.replica.make(action).await {
         Ok(()) => Ok(()),

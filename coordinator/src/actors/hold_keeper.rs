@@ -1,5 +1,5 @@
-//! The hold keeper: has holds on members moved when a chain grows, and ended when nothing needs them. Only workers reach members, so one
-//! near the member is asked.
+//! The hold keeper advances holds on members when a chain grows, and releases them when they are no
+//! longer needed. Only workers can reach members, so it asks a worker near the member.
 
 use futures::future::LocalBoxFuture;
 use holdfast_ledger::{Action, Ledger, Outcome};
@@ -17,10 +17,10 @@ use super::effect_runner::{EffectError, EffectHandler};
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 
-/// How long a worker may take to end or move a hold.
+/// How long a worker may take to release or advance a hold.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What is to become of a hold on one member.
+/// A pending change to a hold on one member.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MemberHold {
     /// The hold.
@@ -29,18 +29,18 @@ pub(crate) struct MemberHold {
     pub(crate) source: SourceName,
     /// The member.
     pub(crate) member: MemberName,
-    /// What is to become of it.
+    /// The change to apply.
     pub(crate) change: HoldChange,
 }
 
-/// What is to become of a hold.
+/// A change to a hold.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HoldChange {
-    /// It ends.
+    /// Releases the hold.
     Release,
-    /// It ends on the server that the member had at this address, and has left.
+    /// Releases the hold on the member's former server at this address.
     ReleaseAt(String),
-    /// History may go up to the end of a layer.
+    /// Advances the hold, so that history up to the end of a layer may be discarded.
     Advance(LayerPath, Position),
 }
 
@@ -115,7 +115,7 @@ async fn carry_out(core: &Core, term: &LeaderTerm, key: MemberHold) -> Result<()
     }
 }
 
-/// Has a worker near the member see to a hold.
+/// Has a worker near the member carry out a hold order.
 async fn have_done(core: &Core, term: &LeaderTerm, order: &HoldOrder) -> Result<(), EffectError> {
     let worker = core
         .replica
@@ -142,7 +142,8 @@ async fn have_done(core: &Core, term: &LeaderTerm, order: &HoldOrder) -> Result<
     }
 }
 
-/// The member as it is registered now, or as the job knew it. Without either there is nobody left to ask, and nothing to end.
+/// Returns the member as it is registered now, or else as the job's specification recorded it.
+/// Without either, there is no server to contact and nothing to release.
 fn find_member(ledger: &Ledger, key: &MemberHold) -> Option<(SourceKind, MemberRecord)> {
     let registered = ledger.source(&key.source).and_then(|source| {
         let member = source

@@ -1,10 +1,15 @@
-//! The hold watch: has holds on members looked after while nobody reads them.
+//! The hold watch monitors holds on members while no job reads them.
 //!
-//! A hold of a source whose history is a log costs the member's disk for as long as it stands still, and a paused job, or a chain that nobody
-//! appends to, does not look. The member itself gives up a hold that keeps more than it may, and somebody may drop it there, or put another server in the
-//! member's place. Here it is noticed, or told by an incremental that found no history; a chain's hold is then given up everywhere, so that a full starts
-//! another chain. What is seen is shown with the cluster's status; so are slots that belong to no hold of this cluster, such as those of one that is no more:
-//! they keep the log as well, and only a person can tell whether somebody needs them.
+//! A hold on a log-based source consumes the member's disk for as long as it does not advance, and
+//! neither a paused job nor an idle chain checks it. The member itself invalidates a hold that
+//! exceeds its budget. A hold can also be dropped on the server, or the server replaced.
+//!
+//! The watch detects this, or learns of it from an incremental that found no history. It then drops
+//! the chain's hold on all members, so that a full starts a new chain.
+//!
+//! The cluster's status shows the results. It also shows slots that belong to no hold of this
+//! cluster, such as those of a cluster that no longer exists. They retain the log too, and only a
+//! person can decide whether they are needed.
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures::{StreamExt, stream};
@@ -25,19 +30,21 @@ use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::schedule::ends_chain;
 
-/// Looks under way at once: fewer than one worker takes on, so that there is room for people's questions.
+/// The maximum number of concurrent checks. It is below one worker's limit, which leaves capacity
+/// for users' checks.
 const AT_ONCE: usize = 4;
-/// For one look; a worker's own deadline is shorter.
+/// The timeout for one check. A worker's own deadline is shorter.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(45);
-/// How often it is looked whether an incremental has found no history.
+/// The interval between polls for incrementals that found no history.
 const GLANCE: Duration = Duration::from_secs(1);
-/// After how many looks in a row that find nothing a chain's hold is taken for lost. An address may lead to another server while its own is started anew or a
-/// name is moved; a full of all members costs more than a few minutes, and a hold that is given up does not come back.
+/// The number of consecutive checks that must find nothing before a chain's hold counts as lost. An
+/// address may briefly lead to another server during a restart or a name change. Waiting a few
+/// minutes is cheaper than a full of all members, and a dropped hold cannot be recovered.
 const MISSES: u32 = 10;
-/// In one of so many rounds slots are looked for that belong to no hold.
+/// The number of rounds between searches for slots that belong to no hold.
 const FOREIGN_EVERY: u32 = 30;
 
-/// The hold watch, alive as long as this is.
+/// A handle to the hold watch, which runs until this is dropped.
 pub(crate) struct HoldWatch {
     _actor: Supervised<HoldWatchActor>,
 }
@@ -62,7 +69,7 @@ impl HoldWatch {
 struct HoldWatchActor {
     core: Arc<Core>,
     term: Arc<LeaderTerm>,
-    /// How many there were.
+    /// The number of rounds so far.
     rounds: u32,
 }
 
@@ -77,7 +84,7 @@ impl Actor for HoldWatchActor {
 }
 
 impl HoldWatchActor {
-    /// Gives up the holds in which incrementals found no history, and looks again in a while.
+    /// Drops the holds for which incrementals found no history, and schedules the next poll.
     fn glance(&mut self, context: &mut Context<Self>) {
         let core = Arc::clone(&self.core);
         let work = async move {
@@ -93,7 +100,7 @@ impl HoldWatchActor {
         context.spawn(work);
     }
 
-    /// One round over all holds, and the next one a while after it.
+    /// Checks all holds once, and schedules the next round.
     fn round(&mut self, context: &mut Context<Self>) {
         let pause = self.core.config.hold_look_every;
         let (core, term) = (Arc::clone(&self.core), Arc::clone(&self.term));
@@ -119,11 +126,11 @@ struct WatchedHold {
     hold: HoldId,
     kind: SourceKind,
     member: MemberRecord,
-    /// Whether it was on the member when the chain's newest layer ended.
+    /// Whether the hold was on the member when the chain's newest layer ended.
     was_there: bool,
 }
 
-/// Holds of chains whose last incremental found that none can follow.
+/// Returns the holds of chains whose last incremental found that the chain cannot continue.
 fn useless_holds(ledger: &Ledger) -> Vec<HoldId> {
     let has_failed = |job: &Job| {
         let is_end = |fault| ends_chain(Some(job.id()), fault);
@@ -136,7 +143,8 @@ fn useless_holds(ledger: &Ledger) -> Vec<HoldId> {
         .collect()
 }
 
-/// Whether a chain's hold was on a member when the newest layer ended: there is none on a member that has nothing of what is backed up.
+/// Returns whether a chain's hold was on a member when the newest layer ended. A member with none
+/// of the backed-up data has no hold.
 fn was_there(ledger: &Ledger, hold: &HoldRecord, member: &MemberName) -> bool {
     let chain = hold.chain.as_ref();
     let layer = chain.and_then(|it| ledger.catalogue().layer(&it.collection, &it.layer));
@@ -160,7 +168,7 @@ async fn look_round(core: &Core, term: &LeaderTerm) {
         .await;
 }
 
-/// Looks on all members for slots that belong to no hold of this cluster.
+/// Searches all members for slots that belong to no hold of this cluster.
 async fn look_for_foreign(core: &Core, term: &LeaderTerm) {
     let members: Vec<(SourceName, SourceKind, MemberRecord)> = core.replica.read(|ledger| {
         let sources = ledger.sources().filter(|source| source.kind.is_logged());
@@ -187,7 +195,7 @@ async fn look_at_slots(
 ) {
     let asking = ask_member(core, term, kind, &member, CheckWhat::AllHolds);
     let Ok((_, Ok(report))) = tokio::time::timeout(LOOK_TIMEOUT, asking).await else {
-        // What was seen last is still the best that is known.
+        // Keep the last result, which is still the best available.
         return;
     };
     let mut slots = report.holds;
@@ -196,7 +204,8 @@ async fn look_at_slots(
         .note_foreign((source, member.name), slots);
 }
 
-/// Where a hold is to be looked for: on the members that are still registered, and only while it is to stay.
+/// Returns the members on which to check a hold. Only registered members count, and only while the
+/// hold is not being released.
 fn of(ledger: &Ledger, hold: &HoldRecord) -> Vec<WatchedHold> {
     let source = ledger.source(&hold.source);
     let source = source.filter(|source| source.kind.is_logged() && hold.releasing.is_none());
@@ -255,7 +264,8 @@ async fn look(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
         Err(fault) => fault,
     };
     if fault.code != ErrorCode::HistoryGone {
-        // It will be looked at again; that nobody can look is told where it matters, with the jobs.
+        // The check will be repeated. An unreachable member is reported with the jobs that it
+        // affects.
         tracing::debug!(%hold, member = %member.name, %fault, "cannot look how a hold stands");
         return;
     }
@@ -267,7 +277,7 @@ async fn look(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
     }
 }
 
-/// Gives up a hold that keeps nothing any more. Returns `false` if a job needs it.
+/// Drops a hold that no longer retains anything. Returns `false` if a job needs it.
 async fn give_up(core: &Core, hold: HoldId) -> bool {
     match core.replica.propose(Action::DropHold { hold }).await {
         Ok(Outcome::Refused(_)) => false,
@@ -279,17 +289,18 @@ async fn give_up(core: &Core, hold: HoldId) -> bool {
     }
 }
 
-/// Fails the job that needs a hold which was given up, if it waits for somebody who is away: it would find that out by itself only when they are
-/// back. Any other job has the last word.
+/// Fails the job that needs an invalidated hold, if it is waiting out an outage. It would otherwise
+/// find out only after the outage. Any other job determines its own outcome.
 async fn fail_waiting(core: &Core, hold: HoldId, fault: Fault) {
     let waiting = core.replica.read(|ledger| {
         let job = ledger.job(ledger.hold(hold)?.job)?;
-        // One that plans places it anew, and one that finishes needs it no more.
+        // A job that is planning places the hold again, and one that is finishing no longer needs
+        // it.
         let reads = job.state() == JobState::Running && job.phase() == Phase::Transferring;
         (reads && !job.outages().is_empty()).then(|| job.id())
     });
     if let Some(job) = waiting {
-        // What keeps it from failing now does not keep it from finding out.
+        // If this fails, the job still finds out by itself later.
         let _ = fail_job(core, job, fault).await;
     }
 }

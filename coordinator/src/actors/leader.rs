@@ -1,8 +1,9 @@
-//! The leader: starts a term when raft elects this node, hands out pending effects while it lasts, and steps down when another
-//! node leads.
+//! The leader actor starts a term when Raft elects this node, distributes pending effects during
+//! the term, and steps down when another node leads.
 //!
-//! What is pending is computed from the state ([`holdfast_ledger::Ledger::pending_effects`]) whenever the state has moved, never remembered:
-//! that is how nothing gets lost between leaders. The actor runs on every node; on a follower it only watches.
+//! Pending effects are never stored. They are recomputed from the state
+//! ([`holdfast_ledger::Ledger::pending_effects`]) whenever it changes, so none is lost between
+//! leaders. The actor runs on every node, but only observes on a follower.
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, AsyncContext, Context, StreamHandler, WrapFuture,
@@ -39,18 +40,20 @@ use crate::replica::own_term;
 use crate::sessions::SessionId;
 use holdfast_raft::Leadership;
 
-/// How often the leader looks around without being told that anything changed.
+/// The interval of the leader's periodic work when nothing has changed.
 const TICK: Duration = Duration::from_millis(250);
-/// From the first change to the look at what is pending: changes in between share the look.
+/// The delay from a change until the pending effects are recomputed. Changes in between share that
+/// computation.
 const HAND_OUT_PAUSE: Duration = Duration::from_millis(1);
-/// After this long a worker that was told to stop a task and still holds it is told again.
+/// The delay before a stop request is resent to a worker that still holds the task.
 const STOP_AGAIN: Duration = Duration::from_secs(2);
-/// Ticks between two checks of the ledger's invariants: a check costs as much as the state is large.
+/// The number of ticks between checks of the ledger's invariants. A check's cost is proportional to
+/// the size of the state.
 const TICKS_PER_CHECK: u32 = 8;
-/// Ticks between two looks at jobs that stand still.
+/// The number of ticks between checks for stalled jobs.
 const TICKS_PER_STANDSTILL: u32 = 20;
 
-/// The leader actor, alive as long as this is.
+/// A handle to the leader actor, which runs until this is dropped.
 pub(crate) struct Leader {
     _actor: Supervised<LeaderActor>,
 }
@@ -71,8 +74,8 @@ impl Leader {
     }
 }
 
-/// Sends one kind of pending effects to its runner: again only if they changed or the runner was
-/// busy.
+/// Sends one kind of pending effects to its runner. It resends them only if they changed or the
+/// runner was busy.
 struct EffectSender<P: EffectHandler> {
     runner: EffectRunner<P>,
     told: Option<BTreeSet<P::Key>>,
@@ -90,7 +93,7 @@ impl<P: EffectHandler> EffectSender<P> {
     }
 }
 
-/// When, and over which stream, a worker was told to stop a task.
+/// The time and stream of a stop request to a worker.
 struct StopNotice {
     session: SessionId,
     at: Duration,
@@ -148,7 +151,7 @@ impl LeaderTasks {
         }
     }
 
-    /// Hands out all pending effects.
+    /// Distributes all pending effects.
     fn hand_out_effects(&mut self, core: &Core) {
         self.jobs.look(core);
         let mut pending = PendingEffects::default();
@@ -198,7 +201,7 @@ impl LeaderTasks {
         }
     }
 
-    /// Notes how far the running jobs are.
+    /// Samples the progress of the running jobs.
     fn take_samples(&self, core: &Core) {
         let now = core.env.clock.monotonic();
         let samples: Vec<(JobId, Sample)> = core.replica.read(|ledger| {
@@ -327,7 +330,7 @@ impl PendingEffects {
 struct LeaderActor {
     core: Arc<Core>,
     leader_tasks: Option<LeaderTasks>,
-    /// The term that is about to start: it starts only when the state has caught up.
+    /// The term that is about to start, once the state has caught up.
     starting_term: Option<u64>,
     hand_out_due: bool,
     ticks: u32,
@@ -337,7 +340,7 @@ impl Actor for LeaderActor {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Context<Self>) {
-        // An earlier actor may have gone in a panic and left its term behind.
+        // An earlier actor may have panicked and left its term behind.
         if let Some(left) = self.core.current_term.present() {
             end_term(&self.core, &left.term);
         }
@@ -414,7 +417,7 @@ impl LeaderActor {
             return;
         }
         if !caught_up {
-            // Still leading without a quorum's word: again with the next tick.
+            // This node still leads, but no quorum has confirmed it. Retry on the next tick.
             return;
         }
         tracing::info!(term = number, node = %self.core.config.raft.node, "taking office as the leader");

@@ -1,8 +1,9 @@
-//! The lease keeper: ends the leases of workers that fell silent.
+//! The lease keeper ends the leases of silent workers.
 //!
-//! A worker stops by itself when it has had no acknowledged heartbeat for a lease's time; it is expired here only later than that, by
-//! the margin. Both sides measure with their monotonic clocks, so that a jump of the wall clock ends nothing. A closed stream alone
-//! expires nobody: the worker may be on its way back.
+//! A worker stops by itself when no heartbeat has been acknowledged for one lease duration. The
+//! keeper expires it only after an additional margin. Both sides use monotonic clocks, so a wall
+//! clock jump ends no lease. A closed stream alone does not expire a worker, because it may be
+//! reconnecting.
 
 use holdfast_types::{Incarnation, WorkerId, fail_point};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::missing_worker::note_missing;
 
-/// How often silence is measured, as a part of the lease's time, within the bounds below.
+/// The number of silence checks per lease duration. The bounds below limit the resulting interval.
 const LOOKS_PER_LEASE: u32 = 10;
 const SHORTEST_LOOK: Duration = Duration::from_millis(50);
 const LONGEST_LOOK: Duration = Duration::from_secs(1);
@@ -55,7 +56,8 @@ async fn expire(core: &Core, term: &LeaderTerm, silent: Vec<(WorkerId, Incarnati
         match note_missing(core, &worker, incarnation, false).await {
             Ok(true) => tracing::warn!("worker {worker} fell silent, its leases end"),
             Ok(false) => {}
-            // No quorum, or no longer the leader: the next look, here or elsewhere, finds it again.
+            // There is no quorum, or this node no longer leads. The next check, on any leader,
+            // finds the worker again.
             Err(fault) => {
                 tracing::debug!(%worker, %fault, "worker not expired yet");
                 continue;

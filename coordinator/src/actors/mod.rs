@@ -1,5 +1,5 @@
-//! The leader and the actors that run during its term. Each is an actix actor under supervision; what it knows is
-//! volatile, so a panic costs no more than being asked again.
+//! The leader and the actors that run during its term. Each is an actix actor under supervision;
+//! what it knows is volatile, so a panic costs no more than being asked again.
 //!
 //! | actor | does |
 //! |---|---|

@@ -1,5 +1,6 @@
-//! The outage watch tells the ledger of outages that no worker reports: stores that the leader cannot write to, and members without a worker. The
-//! ledger then ends the job when the outage is longer than its limit. Nothing is told until every coordinator can read commands about outages.
+//! The outage watch records the outages that no worker reports: stores that the leader cannot write
+//! to, and members without a worker. The ledger ends the job when an outage exceeds its limit.
+//! Nothing is recorded until every coordinator can decode the outage commands.
 
 use holdfast_ledger::{Action, COMMAND_LEVEL, Job, Ledger};
 use holdfast_types::{ErrorCode, Fault, Millis, Party, Timestamp};
@@ -11,11 +12,12 @@ use crate::api::{all_read, starved_text};
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 
-/// How often it looks.
+/// The interval between checks.
 const LOOK: Duration = Duration::from_secs(1);
-/// How often an outage is told again while it lasts. The ledger counts no more than a few minutes from one word to the next.
+/// The interval at which an ongoing outage is reported again. The ledger counts at most a few
+/// minutes between two reports.
 const AGAIN: Millis = Millis(60_000);
-/// Outages told in one command.
+/// The maximum number of outages in one command.
 const MAX_BATCH: usize = 1024;
 
 /// Starts the outage watch of a leader term.
@@ -52,7 +54,7 @@ async fn tell(core: &Core, news: Vec<Action>) {
     }
 }
 
-/// The outages of a job that the ledger does not know of, or has not heard of for a while.
+/// Returns a job's outages that the ledger has not recorded, or not recently.
 fn unrecorded(ledger: &Ledger, job: &Job, term: &LeaderTerm, now: Timestamp) -> Vec<Action> {
     let errors = term.notes.errors(job.id()).into_iter();
     let errors = errors.filter_map(|(_, fault)| Some((None, fault.party?, fault)));

@@ -1,15 +1,18 @@
-//! The schedule clock: submits the backups that are due.
+//! The schedule clock submits the backups that are due.
 //!
-//! Which run is due stands in the ledger, and a run is told there once: whoever leads then has done it, or nobody. A leader that dies between
-//! the submission and the telling leaves a job under the run's own request key, which the next leader gets instead of another job.
+//! The ledger determines which run is due, and records each run once, so at most one leader
+//! performs it. If the leader dies between submitting and recording a run, the next one finds the
+//! job under the run's request key instead of creating another.
 //!
-//! After an outage a schedule runs once, as of the present, and then at its regular times: what was missed is not made up for, and no run
-//! asks for an instant that its source may have forgotten.
+//! After an outage, a schedule runs once as of the present, and then at its regular times. Missed
+//! runs are not made up, and no run requests an instant that its source may have discarded.
 //!
-//! The keys of encrypted chains are opened for each run. Incrementals whose chain was begun before the keys were changed go on with the keys
-//! from before, and which ones opened the chain is told to the ledger with the run, so that older ones are forgotten.
+//! The keys of encrypted chains are decrypted for each run. Incrementals of a chain that began
+//! before a key change continue with the earlier keys. The ledger records with each run which keys
+//! opened the chain, so that older ones can be forgotten.
 //!
-//! A chain that has ended is followed by a full at once, and incrementals that are due until then are left out.
+//! When a chain has ended, a full follows immediately, and incrementals that are due before it are
+//! skipped.
 
 use futures::{StreamExt, stream};
 use holdfast_ledger::{Action, Outcome, RunDecision, ScheduleRecord};
@@ -30,13 +33,13 @@ use crate::schedule::cron::Cron;
 use crate::schedule::{ChainEnds, ends_chain, former_rings, make_request};
 use crate::submit::submit_scheduled;
 
-/// How often it is looked what is due: cron counts minutes.
+/// The interval between checks for due runs. Cron's resolution is a minute.
 const LOOK: Duration = Duration::from_secs(1);
-/// For how long a run is tried that cannot be submitted at present.
+/// How long a run that cannot be submitted is retried.
 const PATIENCE: Millis = Millis(600_000);
-/// Runs that are submitted at once.
+/// The maximum number of runs that are submitted at once.
 const AT_ONCE: usize = 8;
-/// The backoff between two tries.
+/// The backoff between two attempts.
 const REST: Duration = Duration::from_secs(10);
 
 /// Starts the schedule clock of a leader term.
@@ -53,7 +56,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     })
 }
 
-/// When runs that could not be submitted were last tried, on the monotonic clock.
+/// The monotonic time of the last attempt, for each run that could not be submitted.
 #[derive(Debug, Default)]
 struct RunAttempts(Mutex<BTreeMap<ScheduleId, Duration>>);
 
@@ -64,7 +67,7 @@ impl RunAttempts {
         last.is_some_and(|last| now.saturating_sub(*last) < REST)
     }
 
-    /// Returns whether it is the first try that failed.
+    /// Records a failed attempt, and returns whether it is the first.
     fn note(&self, schedule: ScheduleId, now: Duration) -> bool {
         let mut tries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         tries.insert(schedule, now).is_none()
@@ -78,25 +81,25 @@ impl RunAttempts {
 
 /// The next action for a schedule.
 enum ScheduleAction {
-    /// Its next regular time is to be found.
+    /// Compute the schedule's next regular time.
     Next(ScheduleId, String),
-    /// It is to run.
+    /// Run the schedule.
     Run(Box<DueRun>),
-    /// Its chain has ended, for this reason: it is due now.
+    /// Make the schedule due now, because its chain has ended for the given reason.
     Renew(ScheduleId, String),
 }
 
 /// A run that is due.
 struct DueRun {
     record: ScheduleRecord,
-    /// When it was.
+    /// The time at which it became due.
     due: Timestamp,
-    /// Whether the run before it is under way.
+    /// Whether the previous run is still in progress.
     is_running: bool,
     is_logged: bool,
-    /// Of an incremental: whether its chain has ended, and a full follows.
+    /// For an incremental, whether its chain has ended and a full follows.
     is_followed: bool,
-    /// Of an incremental: whether a full is being taken, which starts another chain.
+    /// For an incremental, whether a full that starts another chain is in progress.
     is_renewed: bool,
 }
 
@@ -151,20 +154,20 @@ async fn do_what_is_due(core: Arc<Core>, tries: Arc<RunAttempts>) {
                         tracing::warn!(schedule = %id, why, "a chain has ended: a full is taken now");
                     }
                 }
-                // It is due still, and is done again.
+                // The run is still due, and will be retried.
                 Err(fault) => {
                     tracing::debug!(schedule = %id, %fault, "a schedule's run is not told")
                 }
             }
         }
     };
-    // Together, so that a store that does not answer keeps no other schedule waiting for long.
+    // Run concurrently, so that an unresponsive store does not delay other schedules for long.
     stream::iter(all)
         .for_each_concurrent(AT_ONCE, perform)
         .await;
 }
 
-/// The next regular time. One that is not found is so far away that nobody waits for it.
+/// Returns the next regular time, or the maximum timestamp if none is found.
 fn next_of(cron: &str, after: Timestamp) -> Timestamp {
     let cron = Cron::read(cron).ok();
     cron.and_then(|cron| cron.next_after(after))
@@ -172,7 +175,8 @@ fn next_of(cron: &str, after: Timestamp) -> Timestamp {
 }
 
 impl DueRun {
-    /// Runs it, or finds that it has to wait; what is to be told to the ledger.
+    /// Performs the run, and returns the action that records it in the ledger. Returns `None` if
+    /// the run must wait.
     async fn perform(&self, core: &Core, tries: &RunAttempts) -> Option<Action> {
         let id = self.record.id;
         let monotonic = core.env.clock.monotonic();
@@ -212,11 +216,13 @@ impl DueRun {
         })
     }
 
-    /// Whether a run that was refused may yet be accepted: the store is away, or another job writes to the chain. A directory that is not mounted, or a bit
-    /// that was flipped on the way, also looks as if the chain were gone.
+    /// Returns whether a refused run may still be accepted: the store is unavailable, or another
+    /// job is writing to the chain. An unmounted directory or a bit flipped in transit can also
+    /// make the chain appear to be gone.
     fn may_try_again(&self, fault: &Fault, now: Timestamp) -> bool {
         let passes = match fault.code {
-            // Whether there is a job is not known: its key tells, whenever that is.
+            // It is unknown whether a job exists. Retry without a time limit, because the request
+            // key resolves that.
             ErrorCode::Unknown | ErrorCode::NoLeader => return true,
             ErrorCode::FailedPrecondition => true,
             ErrorCode::NotFound | ErrorCode::Corrupted => {
@@ -227,7 +233,8 @@ impl DueRun {
         passes && now.since(self.due) < PATIENCE
     }
 
-    /// The run's job, and which version of the schedule's keys opened its chain.
+    /// Submits the run. Returns its job, and the version of the schedule's keys that opened the
+    /// chain.
     async fn submit(&self, core: &Core) -> Result<(JobId, Option<u32>), Fault> {
         let as_of = match self.is_logged {
             true => None,
@@ -237,9 +244,11 @@ impl DueRun {
         let request = self.request(core, as_of.clone())?;
         let submitted = submit_scheduled(core, request, former_rings(core, &self.record)?).await;
         let submitted = match submitted {
-            // Another backup ends at the same instant, where only one can be; or the newest chain does, for its full was due then, too, and was
-            // faster than an incremental that had to wait; or another layer came while the chain was looked at. Only what is so the second time as well
-            // ends a chain.
+            // Retry once without an as-of time, because a chain ends only if the error repeats. The
+            // first error has three possible transient causes. Another backup ends at the same
+            // instant, which only one may. Or the newest chain ends there, because its full was due
+            // at the same time and overtook a waiting incremental. Or another layer was added while
+            // the chain was being read.
             Err(fault)
                 if fault.code == ErrorCode::ChainRule
                     || (fault.code == ErrorCode::AlreadyExists && !as_of.is_empty()) =>
@@ -253,7 +262,8 @@ impl DueRun {
         Ok((JobId(submitted.response.job), opened_by))
     }
 
-    /// The version of the schedule's own keys, which are number 0, or of those from before.
+    /// Returns the version of a key set. Number 0 is the schedule's current keys, and higher
+    /// numbers are its former keys.
     fn version(&self, number: usize) -> Option<u32> {
         match number.checked_sub(1) {
             None => Some(self.record.keys_version),
@@ -261,7 +271,7 @@ impl DueRun {
         }
     }
 
-    /// The run's own: whoever submits it again gets the job that there is.
+    /// Returns the run's request key, so that a repeated submission gets the existing job.
     fn request_key(&self, core: &Core) -> String {
         let key = RequestKey::of_run(self.record.id, self.due);
         match fail_point::is_active("fires-twice") {

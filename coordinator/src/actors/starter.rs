@@ -1,4 +1,5 @@
-//! The starter: takes pending jobs up. A backup claims its directory first, so that two jobs never write into one.
+//! The starter starts pending jobs. A backup first claims its directory, so that two jobs never
+//! write into the same one.
 
 use futures::future::LocalBoxFuture;
 use holdfast_collection::Claim;
@@ -55,7 +56,8 @@ async fn start(core: &Core, job: JobId) -> Result<(), EffectError> {
         }
     }
     match core.replica.propose(Action::StartJob { job }).await? {
-        // Too many jobs are under way, or the job was paused or cancelled in between: the ledger says what is pending next.
+        // Too many jobs are running, or the job was paused or cancelled in the meantime. The ledger
+        // determines what is pending next.
         Outcome::Refused(fault) => Err(fault.into()),
         _ => Ok(()),
     }

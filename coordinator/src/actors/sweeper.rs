@@ -1,8 +1,10 @@
-//! The sweeper: removes what an ended backup left and no manifest names, and forgets jobs that have been over for long.
+//! The sweeper removes an ended backup's objects that no manifest names, and forgets jobs that
+//! ended long ago.
 //!
-//! A sweep waits until nothing can be written for the job any more: it is pending only when no worker holds a lease of the job,
-//! and from when this leader first sees it the time passes in which a worker that was cut off stops itself, and in which a manifest
-//! that another leader had begun to write may still arrive.
+//! A sweep waits until nothing can be written for the job any more. It becomes pending only when no
+//! worker holds a lease of the job. From the moment this leader first sees it, the sweep then waits
+//! long enough for a partitioned worker to stop itself, and for another leader's in-flight manifest
+//! write to arrive.
 
 use futures::future::LocalBoxFuture;
 use holdfast_collection::{Claim, CollectionStore};
@@ -18,16 +20,16 @@ use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::envelope;
 use crate::leader_term::LeaderTerm;
 
-/// How often it is looked for jobs to forget.
+/// The interval between checks for jobs to forget.
 const RETENTION_PAUSE: Duration = Duration::from_secs(60);
-/// Jobs forgotten by one command.
+/// The maximum number of jobs that one command forgets.
 const MAX_FORGOTTEN: usize = 1000;
 
 /// Removes the objects of ended backups that no manifest names.
 pub(crate) struct Sweeper {
     core: Arc<Core>,
     term: Arc<LeaderTerm>,
-    /// When each sweep was first pending for this leader, on the monotonic clock.
+    /// When this leader first saw each sweep as pending, on the monotonic clock.
     since: Arc<Mutex<BTreeMap<JobId, Duration>>>,
 }
 
@@ -78,8 +80,8 @@ impl EffectHandler for Sweeper {
     }
 }
 
-/// How long nothing may have been pending before it is swept. A job that succeeded has its manifest, and only what no manifest names goes:
-/// then the workers' fence is enough.
+/// Returns how long a sweep must be pending before it runs. For a successful job the workers' fence
+/// suffices, because its manifest exists and only unlisted objects are removed.
 fn waiting_time(core: &Core, job: JobId) -> Duration {
     let manifest_may_come = core.replica.read(|ledger| {
         ledger
@@ -129,7 +131,7 @@ async fn sweep(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(), Ef
         tracing::info!(%job, objects = report.objects, bytes = report.bytes.0, "swept");
     }
     if report.refused > 0 {
-        // No reason to try for ever: where nothing may be removed, what is left costs room and nothing else.
+        // Do not retry for ever. If the store forbids removals, the leftovers only cost space.
         tracing::warn!(%job, objects = report.refused, "the store does not let what a job left be removed");
     }
     let action = Action::JobSwept {
@@ -140,7 +142,7 @@ async fn sweep(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(), Ef
     Ok(core.replica.make(action).await?)
 }
 
-/// The manifest may have been written before the job was cancelled: then the layer exists, and the catalogue should know.
+/// Records the layer in the catalogue if its manifest was written before the job was cancelled.
 async fn note_layer(
     core: &Core,
     store: &CollectionStore,

@@ -1,4 +1,5 @@
-//! Looking at a source's members: each is asked for by a worker near it, through the leader, who alone has the workers' streams.
+//! Checks a source's members, each through a worker near it. Checks go through the leader, because
+//! only it has the workers' streams.
 
 use holdfast_proto::{CheckWhat, v1};
 use holdfast_types::{
@@ -14,7 +15,7 @@ use crate::location::for_worker;
 use crate::member_checks::{look_at_all, no_leader};
 use crate::submit::{read_target, restore_spec, whole_chain_spec};
 
-/// Has the members looked at. Only on the leader.
+/// Checks the members of a source. Runs only on the leader.
 pub(super) async fn check_source(
     core: &Core,
     request: &v1::CheckSourceRequest,
@@ -43,7 +44,7 @@ pub(super) async fn check_source(
     Ok(v1::CheckSourceResponse { members })
 }
 
-/// Has the members that a restore would write looked at. Only on the leader.
+/// Checks the members that a restore would write to. Runs only on the leader.
 pub(super) async fn check_restore(
     core: &Core,
     request: v1::SubmitRestoreRequest,
@@ -72,7 +73,7 @@ pub(super) async fn check_restore(
     })
 }
 
-/// Has the definitions in a backup read. Only on the leader.
+/// Has workers read the definitions in a backup. Runs only on the leader.
 pub(super) async fn show_definitions(
     core: &Core,
     request: v1::ShowBackupRequest,
@@ -98,14 +99,14 @@ pub(super) async fn show_definitions(
     Ok(v1::ShowDefinitionsResponse { members })
 }
 
-/// Asks each member that a restore would write, in their order.
+/// Queries each member that a restore would write to, and returns the results in order.
 async fn ask_of_restore(
     core: &Core,
     term: &LeaderTerm,
     spec: &RestoreSpec,
     what: fn(Box<RestoreSpec>, u32) -> CheckWhat,
 ) -> Result<Vec<v1::CheckedMember>, Fault> {
-    // Workers know no connections.
+    // Resolve external connections, because workers do not know them.
     let key = &core.config.cluster_key;
     let told =
         (core.replica).read(|ledger| for_worker(ledger, key, &JobSpec::Restore(spec.clone())))?;

@@ -1,4 +1,4 @@
-//! The cluster itself: its identity, its members, how it is.
+//! The cluster's identity, members and status.
 
 use holdfast_ledger::{Action, Ledger, WorkerRecord};
 use holdfast_proto::v1;
@@ -15,10 +15,11 @@ use crate::missing_worker::removal;
 /// The release that this node runs.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Coordinators that a new cluster may start with.
+/// The maximum number of coordinators in a new cluster.
 const MAX_MEMBERS: usize = 31;
 
-/// Founds a cluster: raft is initialised with the members, and the ledger gets the identity that is drawn here.
+/// Creates a cluster. Initialises Raft with the members, and records a new random identity in the
+/// ledger.
 pub(crate) async fn init_cluster(
     core: &Core,
     members: &[(NodeId, String)],
@@ -60,12 +61,12 @@ pub(crate) async fn init_cluster(
     core.env.entropy.fill(&mut id);
     let cluster = ClusterId(id);
     node.initialize(cluster, all).await?;
-    // The first leader does this too, so that a crash here leaves nothing half done; whoever comes first wins.
+    // The first leader does this too, so a crash here leaves nothing half done. The first one wins.
     ensure_identity(core).await?;
     Ok(cluster)
 }
 
-/// Sees to it that the ledger knows the cluster's identity.
+/// Ensures that the ledger has recorded the cluster's identity.
 pub(crate) async fn ensure_identity(core: &Core) -> Result<(), Fault> {
     let Some(cluster) = core.replica.node().cluster() else {
         return Ok(());
@@ -79,7 +80,7 @@ pub(crate) async fn ensure_identity(core: &Core) -> Result<(), Fault> {
     }
 }
 
-/// The coordinators as this node knows them.
+/// Returns this node's view of the coordinators.
 pub(super) fn coordinators(core: &Core, status: &RaftStatus) -> Vec<v1::Coordinator> {
     let leader = status.leader.as_ref().map(|(node, _)| *node);
     let view = |member: &MemberStatus| {
@@ -111,7 +112,7 @@ pub(super) fn coordinators(core: &Core, status: &RaftStatus) -> Vec<v1::Coordina
     status.members.iter().map(view).collect()
 }
 
-/// How the cluster is, as this node sees it.
+/// Returns this node's view of the cluster's status.
 pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
     let raft = core.replica.status().await;
     let latency = core.replica.latency();
@@ -200,7 +201,7 @@ fn worker_view(worker: &WorkerRecord, connected: bool) -> v1::Worker {
     }
 }
 
-/// Takes a worker that is missing off the list.
+/// Removes a missing worker from the list.
 pub(super) async fn remove_worker(core: &Core, worker: &str) -> Result<(), Fault> {
     let worker: WorkerId = worker.parse()?;
     core.replica.linearizable().await?;
@@ -226,7 +227,7 @@ pub(super) async fn remove_worker(core: &Core, worker: &str) -> Result<(), Fault
     }
 }
 
-/// What the leader says of the cluster, from the point of view of another node.
+/// Merges the leader's status with this node's own fields.
 pub(super) fn merge(
     own: v1::ClusterStatusResponse,
     leaders: v1::ClusterStatusResponse,
@@ -234,7 +235,7 @@ pub(super) fn merge(
     let says_how_they_are = |it: &v1::Coordinator| !it.version.is_empty();
     let coordinators = match leaders.coordinators.iter().any(says_how_they_are) {
         true => leaders.coordinators,
-        // A leader of an earlier release only knows who they are.
+        // A leader of an earlier release reports only the coordinators' identities.
         false => {
             let all = leaders.coordinators.into_iter();
             all.map(|it| completed(it, &own.coordinators)).collect()
@@ -254,7 +255,7 @@ pub(super) fn merge(
     }
 }
 
-/// A coordinator as the leader sees it, with what this node knows of how it is.
+/// Completes the leader's entry for a coordinator with this node's view of its health.
 fn completed(leaders: v1::Coordinator, own: &[v1::Coordinator]) -> v1::Coordinator {
     match own.iter().find(|it| it.node == leaders.node) {
         Some(own) => v1::Coordinator {
@@ -294,7 +295,7 @@ mod tests {
         assert_eq!(merged.node, 2);
         let seen = &merged.coordinators[0];
         assert_eq!((seen.silent_since.as_str(), seen.matched_index), (since, 7));
-        // One of this release knows it better than this node.
+        // A leader of this release has better information than this node.
         let up = v1::Coordinator {
             version: VERSION.to_owned(),
             ..listed

@@ -1,4 +1,4 @@
-//! Collections as clients see them: read from the collections themselves, at any node.
+//! Client views of collections. Any node reads them directly from the collections.
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::{BackupId, ChainSummary, CollectionStore, VerifyReport};
@@ -16,7 +16,7 @@ use crate::location::Collection;
 use crate::retention::{Forecast, ListedChain, forecast};
 use crate::submit::wire_target;
 
-/// Chains of a collection, oldest first. Which layers they have, and where those end, is what the index says.
+/// Lists the chains of a collection, oldest first. Their layers and ends come from the index.
 pub(super) async fn list(
     core: &Core,
     request: v1::ListBackupsRequest,
@@ -76,7 +76,7 @@ pub(super) async fn list(
         .await
 }
 
-/// Manifests that are read at once for a list.
+/// The number of manifests that a listing reads at once.
 const READ_AHEAD: usize = 16;
 
 /// A manifest's options, safe to print: another program may have written the collection.
@@ -101,7 +101,8 @@ async fn options_of_full(
         .unwrap_or_default()
 }
 
-/// The backups of a chain, oldest first. What ends together is one: a merger, and the last of those it stands for.
+/// Lists the backups of a chain, oldest first. Layers with the same end count as one backup: a
+/// merged layer and the last layer that it replaces.
 async fn backups(
     store: &CollectionStore,
     chain: &ChainSummary,
@@ -128,7 +129,7 @@ async fn backups(
     let mut found: Vec<v1::Backup> = views.buffered(READ_AHEAD).try_collect().await?;
     found.dedup_by(|same, kept| {
         let is_same = same.id == kept.id;
-        // A merger has no history, and what it stands for may.
+        // A merged layer has no revision history, but the layer that it replaces may.
         if is_same && kept.revision_start.is_empty() {
             kept.revision_start = std::mem::take(&mut same.revision_start);
         }
@@ -140,7 +141,7 @@ async fn backups(
     Ok(found)
 }
 
-/// One chain in detail.
+/// Returns one chain in detail.
 pub(super) async fn show_chain(
     core: &Core,
     request: v1::ShowBackupRequest,
@@ -165,11 +166,11 @@ pub(super) async fn show_chain(
         "" => Ok(None),
         text => match text.parse::<AsOf>()?.resolve(core.env.clock.now()) {
             Position::Hlc(at) => Ok(Some(at)),
-            // A place in the log of one member, which is not named here.
+            // An LSN belongs to one member, which is not named here.
             other => Err(other),
         },
     };
-    // What the chain does not have is read from no layer.
+    // If the chain does not cover the instant, no layer is marked as read.
     let read = as_of.ok().and_then(|as_of| chain.resolve_as_of(as_of).ok());
     let read = read.map(|point| point.layers).unwrap_or_default();
     let mut layers = Vec::new();
@@ -213,10 +214,10 @@ pub(super) async fn show_chain(
     })
 }
 
-/// Objects that one answer lists: more would not fit into a message.
+/// The maximum number of objects in one response. More would not fit into a message.
 const MOST_FILES: usize = 20_000;
 
-/// The objects of a layer, as far as there is room.
+/// The objects of a layer, up to the remaining limit.
 struct FileViews {
     room: usize,
     views: Vec<v1::LayerFile>,
@@ -249,7 +250,8 @@ impl FileViews {
     }
 }
 
-/// A layer with what it holds of each table; with `findings`, all objects and their lengths are compared with a listing of the store.
+/// Builds the view of a layer and its tables. With `findings`, also checks all objects and their
+/// lengths against a listing of the store.
 async fn layer_view(
     core: &Core,
     store: &CollectionStore,
@@ -261,7 +263,7 @@ async fn layer_view(
     let mut sizes: BTreeMap<(u16, RelationId), (u64, u64)> = BTreeMap::new();
     let mut report = VerifyReport::default();
     let presence = match findings {
-        // However many pages it takes: each has its deadline.
+        // There is no overall deadline, because each page has its own.
         Some(_) => Some(store.presence(manifest).await?),
         None => None,
     };
@@ -291,7 +293,7 @@ async fn layer_view(
         .to_owned(),
         start: manifest.start().map(show).unwrap_or_default(),
         end: show(manifest.end),
-        // A full holds one instant, whatever it was asked for.
+        // A full contains a single instant, regardless of the requested option.
         revision_history: manifest.history && !manifest.is_full(),
         rows: manifest.totals.rows.0,
         size_bytes: manifest.totals.logical.0,
@@ -308,12 +310,13 @@ async fn layer_view(
     })
 }
 
-/// What a layer holds of each table, of which the objects have such sizes.
+/// Returns the rows and bytes of each table in a layer, given the `sizes` of its objects.
 fn tables_of(
     manifest: &Manifest,
     sizes: &BTreeMap<(u16, RelationId), (u64, u64)>,
 ) -> Vec<v1::LayerTable> {
-    // Relations of a log's database share its objects: what is theirs is not the database's.
+    // The relations of a log-based database share its objects, so their share is subtracted from
+    // the database's.
     let mut tables = Vec::new();
     for (index, member) in (0u16..).zip(&manifest.members) {
         let of = |held: &LayerRelation| sizes.get(&(index, held.relation.id)).copied();
@@ -348,7 +351,8 @@ fn tables_of(
             }
         }
         let shown = member.relations.iter().zip(own).filter(|(held, _)| {
-            // What else a log's database has stands with the database. One that the layer was made without stands there as dropped.
+            // The rest of a log-based database's content is shown in the database's own row. A
+            // database that the layer excludes is recorded as dropped.
             let is_there = manifest.kind.is_logged() && held.relation.dropped_at.is_none();
             !held.relation.name.is_database() || is_there || is_empty(member, held)
         });
@@ -357,7 +361,8 @@ fn tables_of(
     tables
 }
 
-/// Whether a database that is held itself has no table at the layer's end: only then it is shown.
+/// Returns whether a database that has its own entry has no table at the layer's end. Only then is
+/// it shown.
 fn is_empty(member: &ManifestMember, database: &LayerRelation) -> bool {
     let name = &database.relation.name.database;
     let mut there = member
@@ -367,7 +372,7 @@ fn is_empty(member: &ManifestMember, database: &LayerRelation) -> bool {
     database.relation.dropped_at.is_none() && there.all(|held| held.relation.name.is_database())
 }
 
-/// A position in the spelling that AS OF reads back.
+/// Formats a position in the form that AS OF parses.
 fn show(at: Hlc) -> String {
     AsOf::from(at).to_string()
 }

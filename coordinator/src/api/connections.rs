@@ -1,4 +1,4 @@
-//! External connections, and trying stores out through all workers.
+//! External connections, and store checks through all workers.
 
 use futures::future::join_all;
 use holdfast_collection::Reference;
@@ -15,11 +15,11 @@ use crate::leader_term::LeaderTerm;
 use crate::location::Collection;
 use crate::replica::unexpected;
 
-/// The longest URI that is kept.
+/// The maximum length of a stored URI.
 const MAX_URI: usize = 32 << 10;
-/// Bytes that a worker writes unless it is said otherwise, as in CockroachDB.
+/// The default number of bytes that a worker writes, as in CockroachDB.
 const TRANSFER: u64 = 32 << 20;
-/// How often one looks whether the worker that was asked is still there.
+/// The interval between checks that the queried worker is still connected.
 const GLANCE: Duration = Duration::from_millis(500);
 
 /// Stores a connection.
@@ -66,7 +66,7 @@ pub(super) async fn put(
     }
 }
 
-/// Forgets a connection.
+/// Removes a connection.
 pub(super) async fn forget(core: &Core, name: &str) -> Result<(), Fault> {
     let connection = name.parse()?;
     swept(core, &connection).await;
@@ -75,8 +75,9 @@ pub(super) async fn forget(core: &Core, name: &str) -> Result<(), Fault> {
         .await
 }
 
-/// Waits while nothing but jobs that have ended need the connection: the sweeper takes away what they left as soon as no worker can write for them
-/// any more. Whoever drops a connection right after the last backup need not know of that.
+/// Waits while only ended jobs need the connection. The sweeper removes their leftovers as soon as
+/// no worker can write for them. The wait hides this from a user who drops a connection right after
+/// the last backup.
 async fn swept(core: &Core, connection: &ConnectionName) {
     let only_ended = || {
         core.replica.read(|ledger| {
@@ -93,7 +94,7 @@ async fn swept(core: &Core, connection: &ConnectionName) {
     }
 }
 
-/// All connections, or the one that is named.
+/// Lists all connections, or the named one.
 pub(super) fn list(core: &Core, name: &str) -> Result<v1::ListConnectionsResponse, Fault> {
     let only: Option<ConnectionName> = match name {
         "" => None,
@@ -130,7 +131,7 @@ struct WorkerProbe {
     probe: String,
 }
 
-/// Has every connected worker try a store out. Only on the leader.
+/// Has every connected worker test a store. Runs only on the leader.
 pub(super) async fn check(
     core: &Core,
     request: &v1::CheckConnectionRequest,
@@ -173,7 +174,8 @@ pub(super) async fn check(
         .filter(|(_, wrote)| wrote.is_ok())
         .map(|(one, _)| one.probe.clone())
         .collect();
-    // Only now have all written what the others look for. Nothing has the name of the probe that is to be removed here, so that none goes yet.
+    // All probes are written now, so each worker can look for the others. The order names a
+    // nonexistent probe to remove, so that none is removed yet.
     let looking = asked.iter().map(|one| {
         let others = probes.iter().filter(|probe| **probe != one.probe);
         let order = v1::StoreCheckOrder {
@@ -228,7 +230,7 @@ pub(super) async fn check(
     })
 }
 
-/// What workers are told of a collection: they know no connections.
+/// Returns a collection's access data for workers, which do not know external connections.
 fn resolved(core: &Core, collection: &Collection) -> holdfast_types::CollectionAccess {
     let key = &core.config.cluster_key;
     let address = collection.to_string();
@@ -262,7 +264,7 @@ fn speed(bytes: u64, micros: u64) -> u64 {
     u64::try_from(speed).unwrap_or(u64::MAX)
 }
 
-/// Asks one worker, and waits for its answer, or for the end of its stream.
+/// Sends an order to one worker, and waits for its response or the end of its stream.
 async fn ask(
     term: &LeaderTerm,
     one: &WorkerProbe,

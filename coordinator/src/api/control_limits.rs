@@ -1,17 +1,17 @@
-//! How much the control service takes on.
+//! The limits of the control service.
 
 use std::time::Duration;
 
 /// The limits on requests to the control service.
 #[derive(Debug, Clone, Copy)]
 pub struct ControlLimits {
-    /// Unary requests in flight.
+    /// The maximum number of unary requests in flight.
     pub requests: usize,
-    /// Watch streams. They cost little each, but every applied entry wakes them.
+    /// The maximum number of watch streams. Each is cheap, but every applied entry wakes them all.
     pub watches: usize,
-    /// For a request that reads or writes the ledger only.
+    /// The deadline for a request that only reads or writes the ledger.
     pub short: Duration,
-    /// For a request that reads a collection or changes the membership.
+    /// The deadline for a request that reads a collection or changes the membership.
     pub long: Duration,
 }
 

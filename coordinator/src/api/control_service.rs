@@ -1,7 +1,8 @@
 //! The gRPC `Control` service over the [`ControlApi`] of each request's caller.
 //!
-//! Every request is bounded in size (see [`MAX_CONTROL_MESSAGE`]), in number (a semaphore; more are refused with
-//! `ResourceExhausted` and not queued, so that a flood of requests costs the cluster nothing) and in time.
+//! Every request is bounded in size (see [`MAX_CONTROL_MESSAGE`]), in number (a semaphore; more are
+//! refused with `ResourceExhausted` and not queued, so that a flood of requests costs the cluster
+//! nothing) and in time.
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -13,10 +14,11 @@ use tonic::{Request, Response, Status};
 use super::gate::{RequestLimiter, late};
 use super::{ControlLimits, Coordinator};
 
-/// The largest control request, in bytes. The largest legal one, a source with a few thousand members, is far below.
+/// The maximum size of a control request, in bytes. The largest valid one, a source with a few
+/// thousand members, is far smaller.
 pub const MAX_CONTROL_MESSAGE: usize = 1024 * 1024;
 
-/// The service.
+/// The gRPC `Control` service.
 #[derive(Debug)]
 pub struct ControlService {
     limits: ControlLimits,
@@ -46,21 +48,21 @@ impl ControlService {
             .unwrap_or_else(|_| Err(late(CallKind::Repeatable, self.limits.short)))
             .map_err(|fault| fault_to_status(&fault))?;
         let stream = stream.map(move |item| {
-            // Held by the closure, so that the place is free again when the stream is dropped.
+            // The closure holds the permit, which is released when the stream is dropped.
             let _place = &entered;
             item.map_err(|fault| fault_to_status(&fault))
         });
         Ok(Response::new(stream.boxed()))
     }
 
-    /// The service as a tonic server, with its message bounds.
+    /// Converts the service to a tonic server with its message size limit.
     #[must_use]
     pub fn into_server(self) -> ControlServer<Self> {
         ControlServer::new(self).max_decoding_message_size(MAX_CONTROL_MESSAGE)
     }
 }
 
-/// A job stream that keeps its place among the watches for as long as it is read.
+/// A job stream that counts against the watch limit for as long as it is read.
 type WatchStream = BoxStream<'static, Result<v1::Job, Status>>;
 
 /// Implements the service from a table of its unary calls:

@@ -1,4 +1,4 @@
-//! [`ControlApi`] in process.
+//! The in-process [`ControlApi`].
 
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, JobStream};
@@ -19,14 +19,15 @@ use crate::access::{audit, manage, status, switch};
 use crate::core::Core;
 use crate::{retention, schedule, submit};
 
-/// How long a read waits to be sure that it is current before this node answers with what it has.
+/// How long a read waits for confirmation that the state is current, before this node answers from
+/// its own state.
 const FRESH_WAIT: Duration = Duration::from_secs(2);
 
 /// One coordinator's [`ControlApi`]. Cheap to clone.
 #[derive(Clone)]
 pub struct Coordinator {
     core: Arc<Core>,
-    /// The channel to the leader; absent in the variant that answers what was passed on already.
+    /// The channel to the leader. `None` in the instance that serves already forwarded requests.
     leader: Option<Arc<LeaderChannel>>,
 }
 
@@ -60,7 +61,8 @@ impl Coordinator {
         self.leader.is_some()
     }
 
-    /// Asks the leader, if it is another node; `None` if this node has to answer by itself.
+    /// Forwards a request to the leader, if that is another node. Returns `None` if this node must
+    /// answer it.
     pub(super) async fn ask<Q, A, F>(
         &self,
         limit: Duration,
@@ -79,7 +81,8 @@ impl Coordinator {
             .await
     }
 
-    /// Waits until this node's state is current, for a while. What it says is right either way, only perhaps not the newest.
+    /// Waits for a limited time until this node's state is current. The state is correct either
+    /// way, but may be stale.
     pub(crate) async fn freshen(&self) -> Result<(), Fault> {
         match tokio::time::timeout(FRESH_WAIT, self.core.replica.linearizable()).await {
             Ok(result) => result,
@@ -102,7 +105,8 @@ impl Coordinator {
         let name = source.name.clone();
         let view = submit::source_view(&source);
         self.core.replica.make(action(source)).await?;
-        // As registered, if this node has applied it already: an update keeps the time of the registration.
+        // Prefer the stored record if this node has applied it, because an update keeps the
+        // registration time.
         Ok(self
             .core
             .replica
@@ -203,7 +207,7 @@ impl ControlApi for Coordinator {
     }
 
     async fn update_source(&self, request: v1::RegisterSourceRequest) -> Result<v1::Source, Fault> {
-        // Members keep their passwords, which only the state has.
+        // Members keep their passwords, which exist only in the state.
         submit::catch_up(&self.core).await?;
         let name: SourceName = request.name.parse()?;
         let before = self

@@ -22,7 +22,7 @@ pub(super) struct RequestLimiter {
 
 /// An admitted request. It counts against the limit until it is dropped.
 pub(super) struct RequestPermit {
-    /// Who answers it.
+    /// The API that serves the request.
     pub(super) api: Guard,
     _permit: OwnedSemaphorePermit,
 }
@@ -58,7 +58,7 @@ impl RequestLimiter {
         })
     }
 
-    /// Lets a request in, runs it within its deadline, and turns the answer into a response.
+    /// Admits a request, runs it within its deadline, and converts the result to a response.
     pub(super) async fn unary<Q, A>(
         &self,
         request: Request<Q>,
@@ -80,7 +80,7 @@ impl RequestLimiter {
     }
 }
 
-/// What whoever waited for too long is told.
+/// Builds the error for a request that exceeded its deadline.
 pub(super) fn late(kind: CallKind, deadline: Duration) -> Fault {
     let seconds = deadline.as_secs_f64();
     match kind {

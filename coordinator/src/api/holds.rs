@@ -1,4 +1,4 @@
-//! Holds, as clients see them, and how they are given up.
+//! Client views of holds, and the dropping of holds.
 
 use holdfast_ledger::{Action, FormerHold, HoldRecord, Ledger, Outcome, ScheduleRecord};
 use holdfast_proto::v1;
@@ -8,7 +8,7 @@ use crate::core::Core;
 use crate::hold_statuses::HoldStatuses;
 use crate::replica::unexpected;
 
-/// A hold as clients see it. Only the leader has `statuses`.
+/// Returns the client view of a hold. Only the leader has `statuses`.
 pub(super) fn hold_view(
     hold: &HoldRecord,
     now: Timestamp,
@@ -37,7 +37,7 @@ pub(super) fn hold_view(
     }
 }
 
-/// A hold that is left on a server, as clients see it.
+/// Returns the client view of a hold that remains on a member's former server.
 pub(super) fn former_hold_view(former: &FormerHold, now: Timestamp) -> v1::Hold {
     v1::Hold {
         id: former.hold.0,
@@ -49,7 +49,8 @@ pub(super) fn former_hold_view(former: &FormerHold, now: Timestamp) -> v1::Hold 
     }
 }
 
-/// Gives a hold up; with `force` also one that a schedule needs. What follows from it is said of the hold as it was.
+/// Drops a hold, with `force` even one that a schedule needs. The warning describes the
+/// consequences, based on the hold's state before the drop.
 pub(super) async fn drop_hold(
     core: &Core,
     id: HoldId,
@@ -87,7 +88,7 @@ pub(super) async fn drop_hold(
     }
 }
 
-/// Refuses to give up what the next incremental of a schedule goes on from.
+/// Refuses to drop a hold that a schedule's next incremental needs.
 fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
     let hold = ledger.hold(id).filter(|hold| hold.releasing.is_none());
     let Some((hold, chain)) = hold.and_then(|hold| Some((hold, hold.chain.as_ref()?))) else {
@@ -97,7 +98,7 @@ fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
     let target = newest.map(|layer| layer.target.normal());
     let needs_it = |schedule: &&ScheduleRecord| {
         let template = &schedule.template;
-        // One that waits for its first full begins a chain of its own.
+        // A schedule that waits for its first full will start its own chain.
         schedule.layer == ScheduledLayer::Incremental
             && !schedule.waits_for_full
             && template.source == hold.source
@@ -119,7 +120,7 @@ fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
     }
 }
 
-/// Gives up what is left on servers that members have left, and that may never answer again.
+/// Forgets the holds on members' former servers, which may never respond again.
 async fn forget(core: &Core, left: Vec<FormerHold>) -> Result<v1::DropHoldResponse, Fault> {
     let servers: Vec<&str> = left.iter().map(|it| it.member.address.as_str()).collect();
     let warning = format!(

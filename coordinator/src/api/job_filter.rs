@@ -1,22 +1,22 @@
-//! Which jobs a list shows.
+//! The filter for job listings.
 
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, Fault, JobState, Millis, ScheduledRun, Timestamp};
 
-/// Jobs listed if the request does not say how many.
+/// The default number of jobs in a listing.
 const DEFAULT_LIMIT: usize = 100;
-/// Jobs listed at most.
+/// The maximum number of jobs in a listing.
 const MAX_LIMIT: usize = 1000;
-/// Jobs that ended longer ago are listed on request only, as in CockroachDB.
+/// Jobs that ended longer ago than this are listed only on request, as in CockroachDB.
 const LISTED_FOR: Millis = Millis(12 * 3600 * 1000);
 
-/// What a request wants to see.
+/// The filter of one list request.
 pub(super) struct JobFilter {
     states: Vec<JobState>,
     schedules: Vec<u64>,
     all: bool,
-    /// How many at most.
+    /// The maximum number of jobs.
     pub(super) limit: usize,
 }
 
@@ -46,7 +46,8 @@ impl JobFilter {
         })
     }
 
-    /// Whether it is a run of a schedule that is asked for, if any is.
+    /// Returns whether a job is a run of a requested schedule. Every job matches if no schedule is
+    /// requested.
     pub(super) fn is_asked_for(&self, job: &Job) -> bool {
         let is_named = |run: ScheduledRun| self.schedules.contains(&run.schedule.0);
         self.schedules.is_empty() || job.scheduled().is_some_and(is_named)

@@ -1,4 +1,4 @@
-//! A job as people see it: what the ledger says, and what the current leader knows beyond it.
+//! The client view of a job: the ledger's state, plus the current leader's volatile information.
 
 use holdfast_ledger::{
     ExpiredChain, Job, JobNote, JobProgress, Ledger, MemberProgress, RunningTask,
@@ -10,25 +10,25 @@ use super::job_waits::{WAITING_FOR, job_waits, stuck_tasks, waiting_lines};
 use super::view_context::ViewContext;
 use crate::notes::Rate;
 
-/// Problems of a job in a list at most.
+/// The maximum number of problems per job in a listing.
 const LISTED_PROBLEMS: usize = 3;
 
-/// What a restore brings that is named at most.
+/// The maximum number of restored objects that are listed by name.
 const RESTORED: usize = 100;
 
-/// The view of a job in a list, which has room for its first problems only.
+/// Returns the view of a job for a listing, which includes only its first problems.
 pub(crate) fn listed_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> v1::Job {
     let mut view = job_view(ledger, job, context);
     let kept = view.problems.len().min(LISTED_PROBLEMS);
     let left_out = view.problems.split_off(kept).len();
-    // Notes begin with the problems.
+    // The notes begin with the problems.
     view.notes.drain(kept..kept + left_out);
     view.problems_left_out |= left_out > 0;
     view.restored.clear();
     view
 }
 
-/// The view of a job.
+/// Returns the view of a job.
 pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> v1::Job {
     let counters = job.counters();
     let progress = ledger.progress(job.id());
@@ -118,7 +118,7 @@ fn restored_total(target: &Target) -> u64 {
     }
 }
 
-/// What a restore brings by name, and the names that it gets.
+/// Returns the named objects of a restore, with their new names.
 fn restored(spec: &RestoreSpec) -> Vec<v1::RestoredObject> {
     let object = |name: String, new_name: String| v1::RestoredObject { name, new_name };
     match &spec.target {
@@ -141,7 +141,8 @@ fn expired_view((subdir, removed): (&String, &ExpiredChain)) -> v1::ExpiredChain
     }
 }
 
-/// Where a backup's layer goes, which chain is read, or which is the first that is removed.
+/// Returns the path of a backup's layer, the chain that a job reads, or the first chain that an
+/// expiry removes.
 pub(crate) fn path_of(spec: &JobSpec) -> String {
     let head = |layers: &[(holdfast_types::LayerPath, holdfast_types::Digest)]| {
         layers
@@ -157,7 +158,7 @@ pub(crate) fn path_of(spec: &JobSpec) -> String {
     }
 }
 
-/// A time of the protocol: RFC 3339, or nothing.
+/// Formats a protocol time: RFC 3339, or empty for `None`.
 pub(super) fn show_time(time: Option<Timestamp>) -> String {
     time.map(|time| time.to_string()).unwrap_or_default()
 }
@@ -175,7 +176,7 @@ fn rate_of(job: &Job, context: ViewContext<'_>) -> Rate {
     }
 }
 
-/// Seconds until all weight is done at this rate; negative if that cannot be said.
+/// Returns the seconds until all weight is done at this rate, or a negative number if unknown.
 fn eta(total: u64, done: u64, rate: Rate) -> f64 {
     let left = total.saturating_sub(done) as f64;
     if total > 0 && rate.weight > 0.0 {
@@ -185,7 +186,7 @@ fn eta(total: u64, done: u64, rate: Rate) -> f64 {
     }
 }
 
-/// What a running job is busy with, or why it is not.
+/// Describes what a job is doing, or why it is waiting.
 fn running_status(job: &Job, waiting: &[String]) -> String {
     match (job.state(), waiting.first()) {
         (state, _) if state.is_terminal() => String::new(),
@@ -214,7 +215,7 @@ fn execution_errors(job: &Job, context: ViewContext<'_>) -> Vec<String> {
     past.chain(present).collect()
 }
 
-/// Notes as they are shown; of a job on several members, with the member.
+/// Formats notes for display. If the job has several members, each note names its member.
 fn texts<'a>(job: &Job, notes: impl Iterator<Item = &'a JobNote>) -> Vec<String> {
     let members = job.spec().members();
     let notes = notes.map(|note| {
@@ -281,7 +282,7 @@ fn running_view(ledger: &Ledger, task: &RunningTask, context: ViewContext<'_>) -
     }
 }
 
-/// Why a job stands still, or some of it does, unless that only waits for its turn.
+/// Returns why a job, or a part of it, is stalled. Waiting for its turn does not count.
 pub(crate) fn standstill(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> Option<String> {
     let progress = ledger.progress(job.id())?;
     let lines = waiting_lines(ledger, job, context).into_iter();
@@ -289,7 +290,7 @@ pub(crate) fn standstill(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -
     Some(line.strip_prefix(WAITING_FOR).unwrap_or(&line).to_owned())
 }
 
-/// Why the job does not go on, or not everywhere.
+/// Returns the reasons why the job, or a part of it, makes no progress.
 fn waiting_reasons(
     ledger: &Ledger,
     job: &Job,

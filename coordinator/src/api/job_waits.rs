@@ -1,4 +1,4 @@
-//! For whom a job waits, and since when.
+//! The parties that a job waits for, and since when.
 
 use holdfast_ledger::{Job, JobProgress, Ledger, Outage, RunningTask, StarvedMember};
 use holdfast_proto::v1;
@@ -7,10 +7,11 @@ use holdfast_types::{JobState, Locality, Millis, Party, Phase, Timestamp};
 use super::view_context::ViewContext;
 
 const CRAMPED: &str = "its disk is nearly full, and no other coordinator can lead";
-/// A task that has not moved for this long is named. An error that names nobody is a wait of its own only then, for most pass at once.
+/// The time without progress after which a task is reported. An error without a party counts as a
+/// wait only after this time, because most are transient.
 const STUCK: Millis = Millis(60_000);
 
-/// For whom a job waits: each party once. Then errors that name nobody, and tasks that do not move.
+/// Returns a job's waits: each party once, then errors without a party, then stalled tasks.
 pub(super) fn job_waits(
     ledger: &Ledger,
     job: &Job,
@@ -61,7 +62,7 @@ pub(super) fn job_waits(
     named.chain(nameless).chain(stuck).collect()
 }
 
-/// Tasks that workers have and that do not move.
+/// Returns the leased tasks that make no progress.
 pub(super) fn stuck_tasks<'a>(
     job: &Job,
     progress: &'a JobProgress,
@@ -76,10 +77,10 @@ pub(super) fn stuck_tasks<'a>(
         .collect()
 }
 
-/// What the lines begin with that say for whom a job waits.
+/// The prefix of the lines that name the party that a job waits for.
 pub(super) const WAITING_FOR: &str = "waiting for ";
 
-/// For whom a job waits as lines for people, and what keeps failing beside it.
+/// Describes the parties that a job waits for, and any other recurring errors, one per line.
 pub(super) fn waiting_lines(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> Vec<String> {
     let limit = ledger.outage_limit(job);
     let cramped = context.cramped.map(|(node, since)| {
@@ -101,7 +102,7 @@ pub(super) fn waiting_lines(ledger: &Ledger, job: &Job, context: ViewContext<'_>
     lines
 }
 
-/// Of each party the outage that has lasted longest, and that one first.
+/// Returns each party's longest outage, the longest first.
 fn parties(job: &Job) -> Vec<&Outage> {
     let mut outages: Vec<&Outage> = job.outages().iter().collect();
     outages.sort_by_key(|outage| outage.since);
@@ -117,7 +118,7 @@ fn parties(job: &Job) -> Vec<&Outage> {
     outages
 }
 
-/// That there is no worker for a member.
+/// Describes a member that has no worker.
 pub(crate) fn starved_text(starved: &StarvedMember) -> String {
     let (place, execution) = &starved.needs;
     let needs: Vec<String> = [place, execution]

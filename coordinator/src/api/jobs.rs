@@ -12,11 +12,11 @@ use crate::access::call;
 use crate::core::Core;
 use crate::replica::unexpected;
 
-/// The longest reason that is kept with a job.
+/// The maximum length of a reason that is stored with a job.
 const MAX_REASON: usize = 1024;
 
 impl Coordinator {
-    /// This node's own view of a job.
+    /// Returns this node's own view of a job.
     pub(super) fn own_view(&self, job: JobId) -> Option<v1::Job> {
         self.with_seen(|core, seen| {
             core.replica
@@ -35,7 +35,8 @@ impl Coordinator {
         view(self.core(), seen)
     }
 
-    /// A job's view from this node. A job that is not here is missing only if the state is known to be current.
+    /// Returns this node's view of a job. Reports the job as missing only if the state is known to
+    /// be current.
     pub(super) async fn find_job(&self, job: JobId) -> Result<v1::Job, Fault> {
         let fresh = self.freshen().await;
         match self.own_view(job) {
@@ -52,8 +53,9 @@ impl Coordinator {
         &self,
         filter: &JobFilter,
     ) -> Result<v1::ListJobsResponse, Fault> {
-        // Without a leader the list may be old, and is still what one wants to see then. But who has never been told anything has no list: a
-        // client that took "no jobs" for an answer would not ask another coordinator.
+        // Without a leader the list may be stale, but is still useful. A node that has never
+        // applied an entry must fail instead, because a client that received "no jobs" would not
+        // try another coordinator.
         if let Err(fault) = self.freshen().await
             && self.core().replica.read(|ledger| ledger.applied().index) == 0
         {
@@ -97,7 +99,7 @@ impl Coordinator {
             verb,
             reason: (!request.reason.is_empty()).then_some(request.reason),
         };
-        // What the state was just before: the outcome only says what it is now.
+        // Read the previous state first, because the outcome reports only the new one.
         self.freshen().await?;
         let already = self.core().replica.read(|ledger| {
             ledger.job(job).is_some_and(|job| {
@@ -113,7 +115,7 @@ impl Coordinator {
             Outcome::Refused(fault) => return Err(fault),
             other => return Err(unexpected(&other)),
         };
-        // The change is made: that its view cannot be had does not make it undone.
+        // The change has been made, so a failure to get the view must not fail the request.
         let view = self.find_job(job).await.ok();
         Ok(v1::ControlJobResponse { job: view, no_op })
     }

@@ -1,4 +1,4 @@
-//! Which keys open a chain, and changing that.
+//! Shows and changes the keys of a chain.
 
 use holdfast_collection::CollectionStore;
 use holdfast_format::{KeyInfo, WrapKind};
@@ -9,10 +9,10 @@ use crate::core::Core;
 use crate::encryption::{open_keys, read_ring};
 use crate::location::Collection;
 
-/// How often a change is made anew because another one came first.
+/// The maximum number of attempts when a concurrent change comes first.
 const ATTEMPTS: u32 = 4;
 
-/// The default store of a collection: it has the keys of all.
+/// Opens a collection's default store, which holds the keys for all its stores.
 async fn open(core: &Core, uri: &str) -> Result<CollectionStore, Fault> {
     let collection = Collection::to_read(core, uri, &[])?;
     core.open_existing(&collection).await
@@ -49,7 +49,7 @@ fn view(subdir: String, info: Option<&KeyInfo>) -> v1::ChainKeys {
     }
 }
 
-/// The keys that open a chain. Nothing is opened for that.
+/// Lists the keys that open a chain, without decrypting anything.
 pub(super) async fn show_keys(
     core: &Core,
     request: v1::ShowKeysRequest,
@@ -61,7 +61,8 @@ pub(super) async fn show_keys(
     Ok(view(subdir, info.as_ref()))
 }
 
-/// Adds keys, and drops others. Both make one new key info object; who comes second begins again with what the first one made.
+/// Adds and drops keys in one new key info object. The loser of a race retries on top of the
+/// winner's change.
 pub(super) async fn change_keys(
     core: &Core,
     request: v1::ChangeKeysRequest,
@@ -84,7 +85,7 @@ pub(super) async fn change_keys(
         if !request.drop.is_empty() {
             next = core.keys.leave_out(&key, &next, &request.drop)?;
         }
-        // However many steps it took, it is one change.
+        // All steps count as one change.
         let next = KeyInfo::new(
             &key,
             subdir.as_str(),

@@ -1,4 +1,5 @@
-//! Whether what a backup names is there: looked at before there is a job, for a misspelt name is best told at once.
+//! Checks that a backup's targets exist before the job is created, so that a misspelt name is
+//! reported immediately.
 
 use holdfast_client::ControlApi;
 use holdfast_proto::{from_json, v1};
@@ -8,11 +9,12 @@ use std::time::Duration;
 
 use super::coordinator::Coordinator;
 
-/// Somebody waits for this.
+/// The timeout for the check. It is short because a user is waiting.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 impl Coordinator {
-    /// Refuses names that no member of the source has. Where not every member can be asked in time, nothing is refused: the job looks again.
+    /// Refuses names that no member of the source has. If some member does not respond in time,
+    /// refuses nothing, and the job checks again.
     pub(super) async fn refuse_misspelt(
         &self,
         source: &str,
@@ -48,7 +50,7 @@ impl Coordinator {
     }
 }
 
-/// A name that every member says it does not have.
+/// Returns a name that every member reports as missing.
 fn missing_everywhere(members: &[v1::CheckedMember]) -> Option<String> {
     let mut everywhere: Option<BTreeSet<String>> = None;
     for member in members {

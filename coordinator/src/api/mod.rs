@@ -1,4 +1,4 @@
-//! What a coordinator answers: [`ControlApi`] in process, the same over gRPC, and the views that both show.
+//! A coordinator's API: [`ControlApi`] in process and over gRPC, and the views that both return.
 //!
 //! [`ControlApi`]: holdfast_client::ControlApi
 

@@ -1,5 +1,5 @@
-//! Questions that the leader answers better: passed on to it over gRPC, with a deadline, and marked so that they are not passed on
-//! again.
+//! Forwards requests that the leader can answer better. They go over gRPC with a deadline, and are
+//! marked so that they are not forwarded again.
 
 use holdfast_env::Env;
 use holdfast_proto::v1::control_client::ControlClient;
@@ -16,10 +16,11 @@ use tonic::{Request, Response, Status};
 use crate::access::call::name_caller;
 use crate::core::Core;
 
-/// The header by which a coordinator marks a request that it passes on to the leader: whoever receives it answers by itself.
+/// The header that marks a request forwarded to the leader. The recipient must answer it itself.
 pub const PASSED_ON: &str = "holdfast-passed-on";
 
-/// For the leader's answer. Shorter than any client waits: there is time left to answer from this node's own state.
+/// The timeout for the leader's response. It is shorter than any client's, which leaves time to
+/// answer from this node's own state.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// For the leader's answer to a request that needs workers. Longer than the leader waits for them.
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(55);
@@ -29,7 +30,8 @@ pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(55);
 pub(crate) struct LeaderChannel(Mutex<Option<(String, Channel)>>);
 
 impl LeaderChannel {
-    /// Asks the leader, if it is another node and can be reached. `None` if this node has to answer by itself.
+    /// Forwards a request to the leader, if that is another reachable node. Returns `None` if this
+    /// node must answer it.
     pub(crate) async fn ask<Q, A, F>(
         &self,
         core: &Core,

@@ -1,7 +1,9 @@
-//! What a coordinator knows of the others: whether they answer, since when one does not, and what they say of themselves.
+//! Tracks the other coordinators: whether they respond, since when they have been silent, and what
+//! they report about themselves.
 //!
-//! Every coordinator asks all others, and not the leader alone: so a new leader knows since when the former one is silent. Nothing of it is replicated;
-//! a coordinator that was restarted counts from its start. A question costs the same however many sources, workers and jobs there are.
+//! Every coordinator polls all others, so that a new leader knows since when the former one has
+//! been silent. None of this is replicated, and a restarted coordinator counts from its start. The
+//! cost of a poll is independent of the number of sources, workers and jobs.
 
 use futures::future::{BoxFuture, join_all};
 use holdfast_ledger::COMMAND_LEVEL;
@@ -14,24 +16,24 @@ use std::time::Duration;
 
 use crate::core::Core;
 
-/// Between two rounds of questions.
+/// The interval between two rounds of polls.
 const ASK_EVERY: Duration = Duration::from_secs(2);
-/// For one answer.
+/// The timeout for one response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A coordinator that has not answered for so long is called silent: a restart takes less.
+/// The time without a response after which a coordinator counts as silent. A restart takes less.
 const SILENT_AFTER: Duration = Duration::from_secs(6);
 
-/// What is known of another coordinator.
+/// The known state of another coordinator.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Peer {
-    /// When it last answered, or was first asked.
+    /// The time of its last response, or else of the first poll.
     heard_at: Timestamp,
-    /// The same on the monotonic clock.
+    /// The same time on the monotonic clock.
     heard: Duration,
     has_answered: bool,
-    /// Since when it is silent, if it is.
+    /// The time since which it has been silent, if it is.
     pub(super) silent_since: Option<Timestamp>,
-    /// What it said last.
+    /// Its last report.
     pub(super) report: NodeReport,
 }
 
@@ -44,12 +46,12 @@ impl Peers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is known of a coordinator.
+    /// Returns the known state of a coordinator.
     pub(super) fn get(&self, node: NodeId) -> Peer {
         self.lock().get(&node).cloned().unwrap_or_default()
     }
 
-    /// It has answered. Returns since when it had been silent.
+    /// Records a response. If the coordinator was silent, returns since when.
     fn answered(
         &self,
         node: NodeId,
@@ -67,7 +69,7 @@ impl Peers {
         before.and_then(|before| before.silent_since)
     }
 
-    /// It has not answered. Returns since when it is silent, if that is news.
+    /// Records a failed poll. If the coordinator has just become silent, returns since when.
     fn failed(&self, node: NodeId, now: (Timestamp, Duration)) -> Option<Timestamp> {
         let mut peers = self.lock();
         let peer = peers.entry(node).or_insert_with(|| Peer {
@@ -83,7 +85,8 @@ impl Peers {
         peer.silent_since
     }
 
-    /// A coordinator of an earlier release, and the level of the commands that it reads. One that has never answered may be of any.
+    /// Returns a coordinator of an earlier release, with the command level that it supports. One
+    /// that has never responded is ignored, because its release is unknown.
     fn older(&self) -> Option<(NodeId, u32)> {
         let peers = self.lock();
         let answered = peers.iter().filter(|(_, peer)| peer.has_answered);
@@ -98,7 +101,7 @@ impl Peers {
     }
 }
 
-/// Whether every coordinator has said that it reads commands of this level.
+/// Returns whether every coordinator has reported that it supports this command level.
 pub(crate) fn all_read(core: &Core, level: u32) -> bool {
     let members = core.replica.members();
     let mut others = members
@@ -124,7 +127,7 @@ pub(crate) fn coordinator_keys(core: &Core) -> Vec<v1::ProcessKeys> {
     .collect()
 }
 
-/// Asks the other coordinators again and again, until this one shuts down.
+/// Polls the other coordinators until this one shuts down.
 pub(crate) async fn watch_peers(core: Arc<Core>) {
     let closing = core.closing.clone();
     while closing
@@ -190,7 +193,7 @@ mod tests {
         assert_eq!(peer.report, report(), "as it was");
         assert_eq!(peers.answered(node, at(20), report()), Some(at(10).0));
         assert_eq!(peers.get(node).silent_since, None);
-        // One that never answered is silent since it was first asked.
+        // A coordinator that never responded counts as silent since the first poll.
         assert_eq!(peers.failed(NodeId(3), at(20)), None);
         assert_eq!(peers.failed(NodeId(3), at(26)), Some(at(20).0));
     }

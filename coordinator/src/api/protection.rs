@@ -1,4 +1,5 @@
-//! Until when sources can be restored, as far as this cluster has backed them up, and what it knows to be missing or damaged.
+//! The latest time to which each source can be restored from this cluster's backups, and any known
+//! gaps or damage.
 
 use holdfast_ledger::{LayerRecord, Ledger};
 use holdfast_proto::v1;
@@ -7,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::submit;
 
-/// The newest layer of each target, by the target's one spelling.
+/// The newest layer of each target, by the target's canonical form.
 type NewestLayers<'a> = BTreeMap<String, &'a LayerRecord>;
 
 /// A chain: its collection, and the directory of its full.
@@ -16,7 +17,7 @@ type ChainRef<'a> = (&'a str, &'a str);
 /// A layer's chain, its end and its start.
 type LayerKey<'a> = (ChainRef<'a>, Hlc, Option<Hlc>);
 
-/// All sources, each with until when it can be restored.
+/// Returns all sources, each with the latest time to which it can be restored.
 pub(super) fn sources(ledger: &Ledger) -> v1::ListSourcesResponse {
     let mut newest: BTreeMap<&SourceName, NewestLayers<'_>> = BTreeMap::new();
     for layer in ledger.catalogue().iter() {
@@ -58,19 +59,20 @@ fn place(layer: &LayerRecord) -> LayerKey<'_> {
     (chain, layer.end, layer.start)
 }
 
-/// Whether a layer is a newer backup of its target than another one.
+/// Returns whether `layer` is a newer backup of its target than `other`.
 fn is_newer(layer: LayerKey<'_>, other: LayerKey<'_>) -> bool {
     let ((collection, full), end, start) = layer;
     let ((other_collection, other_full), other_end, other_start) = other;
     match collection == other_collection && full != other_full {
         // The last incremental of a chain ends no earlier than the full that follows it.
         true => full > other_full,
-        // Of those that end alike the one that starts last was backed up, and the others are compactions.
+        // Among layers with the same end, the one that starts last is the backup, and the others
+        // are compactions.
         false => (end, start) > (other_end, other_start),
     }
 }
 
-/// Chains in which a verification has found damage, and none has found them whole since.
+/// Returns the chains in which a verification found damage, unless a later one found them intact.
 fn damaged_chains(ledger: &Ledger) -> BTreeMap<ChainRef<'_>, JobId> {
     let mut damaged = BTreeMap::new();
     // The oldest job comes first.

@@ -1,4 +1,4 @@
-//! Where the bytes of a chain lie.
+//! Reports which stores hold the bytes of a chain.
 
 use holdfast_collection::ResidencyReport;
 use holdfast_proto::v1;
@@ -8,7 +8,7 @@ use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;
 
-/// Looks at every store of a collection.
+/// Checks every store of a collection.
 pub(super) async fn check(
     core: &Core,
     request: v1::CheckResidencyRequest,

@@ -1,4 +1,4 @@
-//! Restores whose tables may get other names than they had: only the leader can have members asked which names are free.
+//! Restores whose tables may get new names. Only the leader can ask members which names are free.
 
 use holdfast_proto::v1;
 use holdfast_types::Fault;
@@ -9,14 +9,15 @@ use crate::access::call;
 use crate::submit;
 
 impl Coordinator {
-    /// Accepts a restore, here or through the leader.
+    /// Accepts a restore on this node or through the leader.
     pub(super) async fn accept_restore(
         &self,
         mut request: v1::SubmitRestoreRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
         if request.new_name_if_exists {
             if request.request_key.is_empty() {
-                // The leader may have made the job, and its answer be lost.
+                // Add a request key, because the leader may create the job and its response may be
+                // lost.
                 let entropy = &self.core().env.entropy;
                 let (a, b) = (entropy.next_u64(), entropy.next_u64());
                 request.request_key = format!("auto-{a:016x}{b:016x}");

@@ -1,17 +1,18 @@
-//! Whom the replication slots on a member are for. A slot that nobody reads now may be what a chain of backups needs, and only the ledger knows.
+//! Identifies the owners of the replication slots on a member. A chain may need a slot that is
+//! currently idle, and only the ledger records that.
 
 use holdfast_ledger::{HoldRecord, Ledger};
 use holdfast_types::{ByteCount, HoldId};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// How a finding of a member's report names a slot.
+/// The prefix with which a finding in a member's report names a slot.
 const SLOT: &str = "replication slot ";
-/// What the names of Holdfast's slots begin with.
+/// The name prefix of Holdfast's slots.
 const OWN: &str = "holdfast_";
 
-/// Says of slots that this cluster needs whom they are for, in the place of how they are dropped. Those that belong to none of its holds become findings. A report
-/// in another form stays as it is.
+/// For slots that this cluster needs, replaces the advice to drop them with their owner. Slots that
+/// belong to none of its holds become findings. A report in another format is returned unchanged.
 pub(super) fn name_holders(report: String, holder: impl Fn(HoldId) -> Option<String>) -> String {
     if !report.contains(OWN) {
         return report;
@@ -30,7 +31,7 @@ pub(super) fn name_holders(report: String, holder: impl Fn(HoldId) -> Option<Str
         foreign.extend(slots.map(|slot| foreign_slot(&slot)));
     }
     if let Some(findings) = check.get_mut("findings").and_then(Value::as_array_mut) {
-        // Of one that keeps much log there is a finding already.
+        // A slot that retains much WAL already has a finding.
         findings.retain(|finding| foreign.iter().all(|it| it["object"] != finding["object"]));
         for finding in findings.iter_mut() {
             let object = finding["object"].as_str();
@@ -46,12 +47,12 @@ pub(super) fn name_holders(report: String, holder: impl Fn(HoldId) -> Option<Str
     check.to_string()
 }
 
-/// What is said of a slot that belongs to no hold of this cluster.
+/// Builds the finding for a slot that belongs to no hold of this cluster.
 fn foreign_slot(slot: &Value) -> Value {
     let text = |field: &str| slot[field].as_str().unwrap_or_default();
     let (name, database) = (text("name"), text("database"));
     let kept = ByteCount(slot["wal_retained_bytes"].as_u64().unwrap_or_default());
-    // The slot's name goes on with the number of the database.
+    // The slot's name is the publication's name followed by the database's number.
     let publication = name.rsplit_once('_').map_or(name, |(name, _)| name);
     json!({
         "object": format!("{SLOT}{name}"),
@@ -63,19 +64,21 @@ fn foreign_slot(slot: &Value) -> Value {
     })
 }
 
-/// Whether a slot belongs to no hold of this cluster.
+/// Returns whether a slot belongs to no hold of this cluster.
 pub(crate) fn is_foreign(ledger: &Ledger, slot: &str) -> bool {
     let holder = hold_of(slot).and_then(|hold| holder_of(ledger, hold));
     holder.is_none()
 }
 
-/// The hold that a slot belongs to: its name ends with the numbers of the hold and of the database.
+/// Returns the hold that a slot belongs to. The slot's name ends with the numbers of the hold and
+/// of the database.
 fn hold_of(slot: &str) -> Option<HoldId> {
     let (name, _database) = slot.strip_prefix(OWN)?.rsplit_once('_')?;
     name.rsplit('_').next()?.parse().ok()
 }
 
-/// Whom a hold is for, and that its slots are not to be dropped by hand; `None` for one that this cluster does not know.
+/// Describes a hold's owner, and warns against dropping its slots by hand. Returns `None` if this
+/// cluster does not know the hold.
 pub(super) fn holder_of(ledger: &Ledger, hold: HoldId) -> Option<String> {
     let releasing = || "it is being released: wait for a moment".to_owned();
     let Some(hold) = ledger.hold(hold) else {
@@ -98,7 +101,7 @@ pub(super) fn holder_of(ledger: &Ledger, hold: HoldId) -> Option<String> {
     })
 }
 
-/// The labels of the schedules that go on with a hold's chain.
+/// Returns the labels of the schedules that extend a hold's chain.
 fn labels_of(ledger: &Ledger, hold: &HoldRecord, collection: &str) -> Vec<String> {
     let schedules = ledger.schedules().filter(|schedule| {
         let template = &schedule.template;

@@ -9,7 +9,7 @@ use holdfast_types::{Fault, Secret, UserName, UserRecord};
 use crate::core::Core;
 use crate::replica::unexpected;
 
-/// Makes a user, or gives one another password.
+/// Creates a user, or changes a user's password.
 pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
     let password = Secret::new(request.password);
     let name: UserName = request.name.parse()?;
@@ -31,7 +31,8 @@ pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::
         alter: request.alter,
     };
     match core.replica.propose(action).await? {
-        // As the ledger has it, if this node has applied it already: the time of making stays.
+        // Prefer the ledger's record if this node has applied it, because an update keeps the
+        // creation time.
         Outcome::Done | Outcome::NoOp => Ok(v1::User {
             changed: now.to_string(),
             ..(core.replica).read(|ledger| view(ledger.user(&name).unwrap_or(&record)))
@@ -41,13 +42,13 @@ pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::
     }
 }
 
-/// Forgets a user.
+/// Removes a user.
 pub(super) async fn forget(core: &Core, name: &str) -> Result<(), Fault> {
     let user = name.parse()?;
     core.replica.make(Action::DropUser { user }).await
 }
 
-/// All users.
+/// Lists all users.
 pub(super) fn list(core: &Core) -> v1::ListUsersResponse {
     let users = core
         .replica
@@ -59,7 +60,7 @@ pub(super) fn list(core: &Core) -> v1::ListUsersResponse {
 /// are required.
 pub(crate) fn credential(core: &Core, user: &str) -> Result<Option<Credential>, Fault> {
     let key = &core.config.cluster_key;
-    // A name that nobody can have is treated like one that nobody has.
+    // Treat an invalid name like an unknown one.
     let name: Option<UserName> = user.parse().ok();
     let (found, is_empty) = core.replica.read(|ledger| {
         let found = name.as_ref().and_then(|name| ledger.user(name));
@@ -69,7 +70,8 @@ pub(crate) fn credential(core: &Core, user: &str) -> Result<Option<Credential>, 
     if is_empty && !core.requires_authentication() {
         return Ok(None);
     }
-    // Derived for everybody, so that its time does not tell who is there; to unseal the other one takes microseconds.
+    // Derive this for every name, so that the timing does not reveal which users exist. Decrypting
+    // a real verifier takes only microseconds.
     let nobody = key.verifier_of_nobody(user);
     Ok(Some(match found {
         Some(record) => Credential {

@@ -12,8 +12,9 @@ pub(crate) struct ViewContext<'a> {
     pub(crate) now: Timestamp,
     /// Monotonic time.
     pub(crate) monotonic: Duration,
-    /// The term, on the leader: without it there are no rates, activities and errors.
+    /// The term, if this node is the leader. Without it there are no rates, activities or errors.
     pub(crate) term: Option<&'a LeaderTerm>,
-    /// The leader and since when it accepts no new work, if it has no room for that.
+    /// If the leader's disk is too full for new work, its id and the time since which it has
+    /// refused work.
     pub(crate) cramped: Option<(NodeId, Timestamp)>,
 }

@@ -1,8 +1,9 @@
-//! Watching a job: its view now and after each change, until it is terminal.
+//! Streams a job's current view and each change, until the job is terminal.
 //!
-//! Driven by the applied index, so that nothing is polled while nothing happens. On a node that does not lead, the leader's stream is passed
-//! through while it lasts, for what only the leader knows; when it breaks, this node's own state carries on. Nothing older than what
-//! was shown is shown.
+//! The applied index drives the stream, so nothing is polled while nothing happens. A follower
+//! relays the leader's stream while it lasts, because it has information that only the leader
+//! knows. When that stream breaks, the follower continues from its own state. The stream never goes
+//! back to an older view.
 
 use futures::StreamExt;
 use holdfast_client::{JobStream, is_terminal};
@@ -16,11 +17,11 @@ use tonic::Streaming;
 use super::Coordinator;
 use super::passing::ANSWER_TIMEOUT;
 
-/// Between two views: whoever watches sees ten a second at most.
+/// The minimum interval between views, which limits a watch to ten per second.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
-/// A view is repeated after this long even if nothing has changed: the reader knows that the stream lives.
+/// The interval after which an unchanged view is repeated, to show that the stream is alive.
 const LONGEST_SILENCE: Duration = Duration::from_secs(2);
-/// Between two attempts to reach the leader.
+/// The pause between two attempts to reach the leader.
 const REMOTE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The state of a stream that follows one job.
@@ -35,7 +36,7 @@ struct WatchState {
     over: bool,
 }
 
-/// Starts to watch; `first` is the present view.
+/// Starts a watch. `first` is the current view.
 pub(super) fn watch(api: Coordinator, first: v1::Job) -> JobStream {
     let watch = WatchState {
         applied: api.core().replica.applied(),
@@ -77,7 +78,7 @@ impl WatchState {
         };
     }
 
-    /// The next view worth showing.
+    /// Returns the next view worth showing.
     async fn next(&mut self) -> Result<v1::Job, Fault> {
         self.pause().await;
         loop {
@@ -87,7 +88,8 @@ impl WatchState {
                     let next = tokio::time::timeout(2 * LONGEST_SILENCE, stream.message()).await;
                     match next {
                         Ok(Ok(Some(job))) => job,
-                        // Its end, an error, or silence: this node's state carries on.
+                        // The leader's stream ended, failed or was silent. Continue from this
+                        // node's state.
                         _ => {
                             self.remote = None;
                             continue;
@@ -102,10 +104,11 @@ impl WatchState {
         }
     }
 
-    /// Waits until the next view may be shown. The last one may at once: somebody waits for the job.
+    /// Waits until the next view may be shown. The final view is not delayed, because a client is
+    /// waiting for the job.
     async fn pause(&self) {
         let core = self.api.core();
-        // Another look at the same: what is seen here is news to the view all the same.
+        // Use a separate receiver, so that the changes seen here still count as new for the view.
         let mut applied = core.replica.applied();
         let mut ends = std::pin::pin!(tokio::time::sleep(SHORTEST_PAUSE));
         let is_over = || {
@@ -141,7 +144,7 @@ impl WatchState {
         self.remote = stream.and_then(Result::ok);
     }
 
-    /// This node's view after the next change, or after a while.
+    /// Returns this node's view after the next change, or after a timeout.
     async fn own_view(&mut self) -> Result<v1::Job, Fault> {
         let silent = self.now().saturating_sub(self.shown_at);
         let patience = LONGEST_SILENCE.saturating_sub(silent).max(SHORTEST_PAUSE);
@@ -172,7 +175,7 @@ impl WatchState {
     }
 }
 
-/// A view without what changes by itself.
+/// Returns a view without the fields that change by themselves.
 fn timeless(job: &v1::Job) -> v1::Job {
     v1::Job {
         applied_index: 0,

@@ -1,4 +1,4 @@
-//! How a worker is taken on, or turned away.
+//! Accepts or rejects a connecting worker.
 
 use holdfast_ledger::{Action, Outcome};
 use holdfast_node::ClusterKey;
@@ -11,27 +11,29 @@ use crate::core::Core;
 use crate::leader_term::{LeaderTerm, TermHandle};
 use crate::missing_worker::removal;
 
-/// Tasks that a worker may take at once.
+/// The maximum number of tasks that a worker may run at once.
 const MAX_SLOTS: u32 = 1024;
-/// Leases that a worker may say it holds: its slots, and as many that it is about to give back.
+/// The maximum number of leases that a worker may report: one per slot, and as many again that it
+/// is about to return.
 const MAX_HELD: usize = 2 * MAX_SLOTS as usize;
-/// The longest version text.
+/// The maximum length of a version string.
 const MAX_VERSION: usize = 128;
-/// How often it is looked whether the other holder of an id still speaks.
+/// The interval between checks whether the other process with the same id is still alive.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
-/// What was under way from a process that died may arrive this much later; only what comes after that shows that it lives.
+/// How late a dead process's in-flight messages may arrive. Only a later message proves that it is
+/// alive.
 const SETTLE: Duration = Duration::from_millis(500);
 
 /// Why the leader rejects a worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum HelloError {
-    /// This node does not lead, or is not sure of it.
+    /// This node is not the leader, or is not certain of it.
     NotLeader,
     /// The worker cannot take part, now or ever.
     Dismissed(Fault),
 }
 
-/// A worker as it announced itself.
+/// A worker's validated hello.
 #[derive(Debug, Clone)]
 pub(super) struct WorkerHello {
     pub(super) worker: WorkerId,
@@ -42,7 +44,7 @@ pub(super) struct WorkerHello {
     version: String,
 }
 
-/// Checks what can be checked without looking at the state.
+/// Parses a hello, with all checks that do not need the state.
 pub(super) fn read_hello(hello: v1::Hello) -> Result<WorkerHello, Fault> {
     let invalid = |text: String| Fault::new(ErrorCode::InvalidArgument, text);
     let worker: WorkerId = hello.worker.parse()?;
@@ -76,7 +78,7 @@ pub(super) fn read_hello(hello: v1::Hello) -> Result<WorkerHello, Fault> {
     })
 }
 
-/// Takes a worker on: it is registered when this returns.
+/// Accepts a worker. It is registered when this returns.
 pub(super) async fn greet(
     core: &Core,
     hello: v1::Hello,
@@ -121,8 +123,8 @@ fn shares_key(key: &ClusterKey, hello: &v1::Hello) -> bool {
         && (hello.key_file.iter()).all(|file| trusts(&own, &file.keys) && trusts(&file.keys, &own))
 }
 
-/// Sees to it that no other process is registered under the worker's id: ends the registration of one that is gone, refuses
-/// the newcomer if the other one lives.
+/// Ensures that no other process is registered under the worker's id. Expires the other process if
+/// it is gone, and refuses the newcomer if it is alive.
 async fn make_room(
     core: &Core,
     term: &LeaderTerm,
@@ -150,8 +152,8 @@ async fn make_room(
             return Err(HelloError::Dismissed(duplicate(worker)));
         }
         seen_here |= heard.is_some();
-        // A process whose stream has ended and whose name another one bears is dead; one that has not come to this leader yet is given
-        // its time.
+        // A process is dead if its stream has ended and another one uses its name. A process that
+        // has not yet connected to this leader gets its full time.
         let gone = seen_here && !term.sessions.is_open(worker, other);
         let silent = now.saturating_sub(heard.unwrap_or(term.began)) > core.fence();
         if gone || silent {
@@ -172,8 +174,9 @@ async fn make_room(
     }
 }
 
-/// A bound that was sealed with another key cannot be opened, and fails its job: no work for such a worker. If the worker was taken on
-/// before, though, it is this node whose key is wrong, and the worker is not sent away for that.
+/// Rejects a worker with a different cluster key. It could not decrypt the span bounds, which would
+/// fail its jobs. If the worker was accepted before, this node's key is the wrong one, and the
+/// worker is not dismissed.
 fn other_key(core: &Core, worker: &WorkerId, is_known: bool) -> HelloError {
     let node = core.config.raft.node;
     let file = match core.config.cluster_key.origin() {
@@ -202,7 +205,8 @@ fn duplicate(worker: &WorkerId) -> Fault {
 }
 
 async fn register(core: &Core, announced: &WorkerHello) -> Result<(), HelloError> {
-    // It may be noted as missing until the very moment in which it is back.
+    // The worker may be marked as missing right up to its return, so remove that mark in the same
+    // batch.
     let action = Action::Batch(vec![
         removal(announced.worker.clone()),
         Action::RegisterWorker {
@@ -220,7 +224,7 @@ async fn register(core: &Core, announced: &WorkerHello) -> Result<(), HelloError
     };
     match registered {
         Some(Outcome::Refused(fault)) => Err(HelloError::Dismissed(fault)),
-        // It has only opened another stream, or found another leader.
+        // The worker has only opened another stream, or found another leader.
         Some(Outcome::NoOp) => Ok(()),
         _ => {
             tracing::info!(locality = %announced.locality, "worker {} connected", announced.worker);
@@ -229,7 +233,8 @@ async fn register(core: &Core, announced: &WorkerHello) -> Result<(), HelloError
     }
 }
 
-/// A worker that could not be registered may come again; only where it should look differs.
+/// Converts a Raft error. The worker may retry in either case, and only the node that it should try
+/// differs.
 fn refused_by_raft(fault: Fault) -> HelloError {
     if fault.code == ErrorCode::NoLeader {
         HelloError::NotLeader

@@ -1,12 +1,13 @@
-//! Who may report: only the process that holds the lease.
+//! Ensures that only the process that holds a lease reports under it.
 
 use holdfast_ledger::Ledger;
 use holdfast_proto::Lease;
 use holdfast_types::{ErrorCode, Fault, Incarnation, WorkerId};
 
-/// The error for a worker that reports under a lease that is not its own, or that nobody was given yet. The ledger judges leases by their epochs
-/// alone, since a report in its log does not say who sent it; so the stream that it came over must be looked at here. An epoch
-/// belongs to one lease for ever: what is true now is true when the report is applied.
+/// Rejects a report under a lease that belongs to another worker or has not been granted yet. The
+/// ledger judges leases only by their epochs, because a logged report does not record its sender.
+/// The sender must therefore be checked here. An epoch belongs to one lease for ever, so the result
+/// still holds when the report is applied.
 pub(super) fn check_holder(
     ledger: &Ledger,
     lease: Lease,

@@ -20,7 +20,7 @@ use crate::sessions::OUTBOX_CAPACITY;
 
 pub(crate) use session::not_leader;
 
-/// Streams that are open at once. More workers than this need more than one cluster.
+/// The maximum number of open streams. More workers need more than one cluster.
 const MAX_STREAMS: usize = 4096;
 
 /// The service. It serves only the processes of the cluster.
@@ -40,7 +40,7 @@ impl WorkerLinkService {
         }
     }
 
-    /// The service as a tonic server, with its message bounds.
+    /// Converts the service to a tonic server with its message size limit.
     pub(crate) fn into_server(self) -> WorkerLinkServer<Self> {
         WorkerLinkServer::new(self).max_decoding_message_size(MAX_MESSAGE_SIZE)
     }
@@ -73,7 +73,8 @@ impl WorkerLink for WorkerLinkService {
             ))
         })?;
         let core = Arc::clone(&self.core);
-        // The answer's head must go out before the first message is read: the worker may wait for it.
+        // The response headers must be sent before the first message is read, because the worker
+        // may wait for them.
         tokio::spawn(async move {
             session::run(core, request.into_inner(), outbox, is_plaintext).await;
             drop(place);

@@ -23,10 +23,10 @@ use crate::leader_term::{LeaderTerm, TermHandle};
 use crate::missing_worker::note_missing;
 use crate::sessions::Outbox;
 
-/// How long a worker may take from opening a stream to saying hello.
+/// How long a worker may take from opening a stream to sending its hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves a stream to its end.
+/// Serves a stream until it ends.
 pub(super) async fn run(
     core: Arc<Core>,
     mut inbound: Streaming<v1::WorkerMessage>,
@@ -45,7 +45,8 @@ pub(super) async fn run(
         say(&outbox, dismissed(&fault)).await;
         return;
     };
-    // The worker may give up while it waits for the other holder of its id: then nobody reads the answer.
+    // The worker may disconnect while it waits for the other process with its id, and then needs no
+    // response.
     let greeted = tokio::select! {
         biased;
         greeted = greet(&core, hello) => greeted,
@@ -74,7 +75,7 @@ pub(super) async fn dismiss_plaintext(outbox: &Outbox) {
 }
 
 async fn say(outbox: &Outbox, body: Down) {
-    // The worker has gone: nothing is lost.
+    // A send fails only if the worker is gone, so nothing is lost.
     let _ = outbox
         .send(Ok(v1::LeaderMessage {
             body: Some(body),
@@ -89,7 +90,7 @@ fn dismissed(fault: &Fault) -> Down {
     })
 }
 
-/// What a worker is told that has come to the wrong node.
+/// Builds the message for a worker that has connected to the wrong node.
 pub(crate) fn not_leader(core: &Core) -> Down {
     Down::NotLeader(v1::NotLeader {
         leader: core.replica.leader_address().unwrap_or_default(),
@@ -107,7 +108,7 @@ async fn converse(
 ) {
     let term = &present.term;
     let (worker, incarnation) = (&announced.worker, announced.incarnation);
-    // Before the session is known to others, so that it is the first that the worker reads.
+    // Send the welcome before the session is registered, so that it is the worker's first message.
     say(&outbox, welcome(core, announced)).await;
     let now = core.env.clock.monotonic();
     let (id, closed) = term.sessions.open(worker, incarnation, outbox, now);
@@ -130,7 +131,7 @@ async fn converse(
         if hear(core, present, announced, message).await.is_break() {
             break;
         }
-        // A report may have waited for its place in the queue: the worker was not silent meanwhile.
+        // A report may have waited for a queue slot, which must not count as the worker's silence.
         term.sessions
             .heard(worker, incarnation, core.env.clock.monotonic());
     }
@@ -167,7 +168,8 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Tells a worker of the leases that it has without knowing: their grants were lost with an older stream, or with an older leader.
+/// Resends the grants of leases that a worker holds but does not know of. They were lost with an
+/// earlier stream or leader.
 fn grant_again(core: &Core, present: &TermHandle, announced: &WorkerHello) {
     let term = &present.term;
     let unknown: Vec<v1::TaskGrant> = core.replica.read(|ledger| {
@@ -188,7 +190,7 @@ fn grant_again(core: &Core, present: &TermHandle, announced: &WorkerHello) {
     }
 }
 
-/// Takes one message. Breaks if the stream is to end.
+/// Handles one message. Returns `Break` if the stream must end.
 async fn hear(
     core: &Arc<Core>,
     present: &TermHandle,
@@ -201,7 +203,8 @@ async fn hear(
         Some(Up::Heartbeat(heartbeat)) => {
             term.sessions.note_activities(worker, heartbeat.activities);
             (term.sessions).note_keys(worker, heartbeat.key_file, heartbeat.task_keys);
-            // Silence, not an error: the worker's own clock decides when it has waited too long.
+            // Without a quorum, stay silent instead of failing. The worker's own clock decides when
+            // it has waited too long.
             if core.replica.leads_for_sure() {
                 let ack = v1::HeartbeatAck {
                     sequence: heartbeat.sequence,
@@ -308,7 +311,7 @@ async fn hear_report(
     }
 }
 
-/// A worker that says goodbye holds nothing any more: its leases end at once.
+/// Handles a worker's goodbye. The worker holds nothing any more, so its leases end immediately.
 async fn say_goodbye(core: &Core, present: &TermHandle, announced: &WorkerHello) {
     let (worker, incarnation) = (&announced.worker, announced.incarnation);
     match note_missing(core, worker, incarnation, true).await {
@@ -322,7 +325,7 @@ async fn say_goodbye(core: &Core, present: &TermHandle, announced: &WorkerHello)
     }
 }
 
-/// Notes whether a worker's tasks of a member fail or go on.
+/// Records whether a worker's tasks for a member fail or make progress.
 fn note_fate(core: &Core, term: &LeaderTerm, worker: &WorkerId, report: &LeaseReport) {
     let task = report.lease.task;
     let has_failed = match &report.body {
@@ -399,7 +402,8 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
             party: fault.party,
             fault,
         },
-        // A coordinator of an older release counts failures, and soon gives up: it hears of none that may pass.
+        // A coordinator of an older release counts failures and soon gives up, so hide transient
+        // ones from it.
         LeaseReportBody::Failed { fault } if fault.is_retryable() => ReportBody::Released,
         LeaseReportBody::Failed { fault } => ReportBody::Failed { fault },
     };

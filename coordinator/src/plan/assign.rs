@@ -1,8 +1,11 @@
 //! The assignment of ready tasks to workers.
 //!
-//! Fair across jobs: the job with the fewest running tasks is served first, so that a small backup does not wait behind a large one.
-//! Fair across members within a job, so that no member starves while another has work for everybody. A worker whose tasks of a member failed
-//! gets none of that member while it backs off, and then only what no better one has a free slot for.
+//! It is fair across jobs: the job with the fewest running tasks is served first, so that a small
+//! backup does not wait behind a large one. It is also fair across the members of a job, so that
+//! none starves while another has enough work for all workers.
+//!
+//! A worker whose tasks for a member failed gets no tasks of that member during its backoff.
+//! Afterwards it gets only those for which no better worker has a free slot.
 
 use holdfast_types::{Incarnation, JobId, Locality, TaskId, WorkerId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,63 +17,63 @@ use super::score::Score;
 /// A worker as the planner sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerView {
-    /// Its id.
+    /// The worker's id.
     pub id: WorkerId,
-    /// Which life of it.
+    /// The worker's incarnation.
     pub incarnation: Incarnation,
-    /// Where it is.
+    /// The worker's locality.
     pub locality: Locality,
-    /// Tasks that it takes at once.
+    /// The number of tasks that it runs at once.
     pub slots: u32,
-    /// Leases that it holds.
+    /// The number of leases that it holds.
     pub busy: u32,
 }
 
-/// How a worker fails with the tasks of a member.
+/// A worker's failures with the tasks of one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WorkerFailures {
-    /// Whether it gets none of them at present.
+    /// Whether the worker is in backoff, and gets none of these tasks.
     pub backs_off: bool,
-    /// How often they failed.
+    /// The number of consecutive failures.
     pub in_a_row: u32,
 }
 
 /// A task that waits for a worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskDemand {
-    /// Which.
+    /// The task's id.
     pub task: TaskId,
-    /// Where its member is; empty if it does not matter.
+    /// The locality of the task's member. Empty if it does not matter.
     pub place: Locality,
-    /// Workers that failed with tasks of its member last.
+    /// The workers whose last tasks for this member failed.
     pub failing: Arc<BTreeMap<WorkerId, WorkerFailures>>,
 }
 
 /// A job with ready tasks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobDemand {
-    /// Which.
+    /// The job's id.
     pub job: JobId,
-    /// Only workers whose locality contains this.
+    /// The locality that a worker's locality must contain.
     pub execution: Locality,
-    /// Leases that the job has already.
+    /// The number of leases that the job already has.
     pub running: u32,
     /// Its ready tasks, the most urgent first.
     pub tasks: Vec<TaskDemand>,
 }
 
-/// A lease to give.
+/// A lease to grant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Assignment {
     /// The task.
     pub task: TaskId,
-    /// To whom.
+    /// The worker that receives the lease.
     pub worker: WorkerId,
-    /// To which life of it.
+    /// The worker's incarnation.
     pub incarnation: Incarnation,
 }
 
-/// The ready tasks of one job that the same workers may have.
+/// The ready tasks of one job that the same workers may run.
 struct TaskQueue<'a> {
     place: &'a Locality,
     failing: &'a BTreeMap<WorkerId, WorkerFailures>,
@@ -79,13 +82,13 @@ struct TaskQueue<'a> {
 }
 
 impl TaskQueue<'_> {
-    /// Whether a worker may have a task now.
+    /// Returns whether a worker may take a task now.
     fn admits(&self, worker: &WorkerView, execution: &Locality) -> bool {
         let backs_off = (self.failing.get(&worker.id)).is_some_and(|failing| failing.backs_off);
         worker.busy < worker.slots && !backs_off && may_run(&worker.locality, self.place, execution)
     }
 
-    /// The merit of a worker: the smallest is the best.
+    /// Returns a worker's rank. The smallest is the best.
     fn merit<'w>(&self, worker: &'w WorkerView) -> (u32, Score<'w>) {
         let failures = self.failing.get(&worker.id);
         let score = Score::new(
@@ -129,7 +132,8 @@ impl<'a> JobQueue<'a> {
         }
     }
 
-    /// Gives one task of the member that has been given the fewest to the best worker. Members that nobody can serve are dropped.
+    /// Assigns one task of the least served member to the best worker. Drops members that no worker
+    /// can serve.
     fn serve(&mut self, workers: &mut [WorkerView]) -> Option<Assignment> {
         loop {
             let (index, member_queue) = self
@@ -156,8 +160,8 @@ impl<'a> JobQueue<'a> {
     }
 }
 
-/// Gives at most `most` ready tasks to workers with free slots. The same input gives the same answer, whatever the order of
-/// `jobs` and `workers`.
+/// Assigns at most `most` ready tasks to workers with free slots. The result is deterministic, and
+/// independent of the order of `jobs` and `workers`.
 #[must_use]
 pub fn assign(jobs: &[JobDemand], workers: &[WorkerView], most: usize) -> Vec<Assignment> {
     let mut workers = workers.to_vec();
@@ -389,7 +393,7 @@ mod tests {
                         Some(to) => prop_assert!(workers
                             .iter()
                             .any(|worker| worker.id == to.worker && fits(worker, job, task))),
-                        // Nothing ready is left behind while a slot that fits it is free.
+                        // No ready task is left unassigned while a suitable slot is free.
                         None if given.len() < most => prop_assert!(!workers
                             .iter()
                             .any(|w| busy[&w.id] < w.slots && fits(w, job, task))),

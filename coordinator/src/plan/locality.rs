@@ -1,11 +1,13 @@
-//! Which worker may touch which member's data.
+//! Decides which workers may access a member's data.
 
 use holdfast_types::Locality;
 
-/// Whether a worker at `worker` may run a task of a member at `place`, for a job that is confined to `execution`.
+/// Returns whether a worker at `worker` may run a task of a member at `place`, for a job that is
+/// confined to `execution`.
 ///
-/// Every tier of the member must be among the worker's: the data of a place is not touched elsewhere. An empty place (a
-/// verification, or a member that did not say where it is) is near everybody. The ledger refuses what this forbids.
+/// The worker must have every tier of the member, so that a locality's data is never accessed
+/// elsewhere. An empty locality (a verification, or a member without one) matches every worker. The
+/// ledger refuses whatever this function forbids.
 #[must_use]
 pub fn may_run(worker: &Locality, place: &Locality, execution: &Locality) -> bool {
     worker.contains(execution) && worker.contains(place)

@@ -1,5 +1,5 @@
-//! Who shall do what: pure functions from what is ready and who is there to a list of leases. The dispatcher proposes what
-//! they say; nothing here asks a clock or holds state.
+//! Task planning: pure functions from the ready tasks and the available workers to a list of
+//! leases. The dispatcher proposes the result. Nothing here reads a clock or holds state.
 
 mod assign;
 mod locality;

@@ -1,10 +1,10 @@
-//! How good a worker is for a task.
+//! Ranks workers for a task.
 
 use holdfast_types::{Locality, WorkerId};
 use std::cmp::Reverse;
 
-/// The merit of a worker for a task: the smallest is the best. The order of the fields is the order of what matters, and the
-/// id is last, so that equal workers are told apart in the same way every time.
+/// A worker's rank for a task. The smallest is the best. The fields are in order of priority, and
+/// the id comes last to break ties deterministically.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Score<'a> {
     /// Leading locality tiers shared with the member: the nearest first.

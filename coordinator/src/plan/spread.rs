@@ -1,16 +1,18 @@
-//! Which rows of a restore go in first.
+//! Chooses which spans of a restore are loaded first.
 
 use holdfast_ledger::ReadyTask;
 use holdfast_types::RelationId;
 use std::collections::BTreeMap;
 
-/// Relations of a member that rows go into at once, while that keeps all streams busy: of each the worker has on its disk what later layers changed.
+/// The number of a member's relations that are loaded at once, as long as that keeps all streams
+/// busy. For each of them, the worker keeps the changes from later layers on its disk.
 const RELATIONS: usize = 4;
 
-/// Chooses so many of a member's ready spans: the next ones of those relations of which the fewest spans are leased. `leased` says of how many relations how many.
+/// Chooses `wanted` of a member's ready spans: the next spans of the relations with the fewest
+/// leased spans. `leased` is the number of leased spans per relation.
 ///
-/// Streams that load one table take turns in extending it, so that its rows lie in another order than they did; PostgreSQL's planner then takes an index for far
-/// dearer than it was.
+/// If several streams load one table, they extend it in turns and its rows are stored in a new
+/// order. PostgreSQL's planner then rates an index as far more expensive than before.
 pub(crate) fn spread(
     ready: Vec<ReadyTask>,
     mut leased: BTreeMap<RelationId, usize>,
@@ -43,7 +45,7 @@ mod tests {
     use holdfast_types::{JobId, RelationId, TaskId};
     use std::collections::BTreeMap;
 
-    /// Spans of these relations, numbered from 0.
+    /// Returns spans of these relations, numbered from 0.
     fn spans(relations: &[u64]) -> Vec<ReadyTask> {
         (0..)
             .zip(relations)

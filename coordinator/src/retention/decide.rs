@@ -1,71 +1,71 @@
-//! Which chains of a collection expire: a pure function of what is known of them and of the rule.
+//! Decides which chains of a collection expire, as a pure function of their facts and the rule.
 //!
-//! Chains are only compared with chains of the same: the same target of the same source of the same cluster. Of each of these the newest that can
-//! be restored stays, whatever the rule says.
+//! A chain is compared only with its own lineage: the same target of the same source and cluster.
+//! The newest restorable chain of each lineage is always kept, regardless of the rule.
 
 use holdfast_types::Timestamp;
 use std::collections::BTreeMap;
 
 use super::rule::Rule;
 
-/// What is known of a chain.
+/// The known facts about a chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ChainFacts {
-    /// The directory of its full: of two chains, the one whose directory is greater is newer.
+    /// The directory of its full. A greater directory means a newer chain.
     pub(crate) full: String,
-    /// Where its last layer ends.
+    /// The end of its last layer.
     pub(crate) end: Timestamp,
-    /// What it holds. `None` if nobody here can tell.
+    /// The lineage, which identifies its content. `None` if this cluster cannot determine it.
     pub(crate) lineage: Option<String>,
-    /// Whether its full can be restored, as far as its manifest tells.
+    /// Whether its full is restorable according to its manifest.
     pub(crate) is_restorable: bool,
-    /// Whether it was marked as expired, and some of it may be gone.
+    /// Whether it is marked as expired, and may be partly removed.
     pub(crate) is_marked: bool,
-    /// Who needs it, in words.
+    /// A description of what uses it, if anything.
     pub(crate) used: Option<String>,
-    /// Until when its objects are locked.
+    /// The time until which its objects are locked.
     pub(crate) locked_until: Option<Timestamp>,
-    /// What else keeps it from being removed, in words.
+    /// A description of any other obstacle to its removal.
     pub(crate) obstacle: Option<String>,
 }
 
-/// What becomes of a chain.
+/// The decision for one chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// It goes.
+    /// The chain expires.
     Expires,
-    /// It was marked before; what is left of it goes.
+    /// The chain was marked earlier, and its remains are removed.
     IsFinished,
-    /// It stays.
+    /// The chain is kept.
     Stays(KeepReason),
 }
 
-/// Why a chain stays.
+/// The reason why a chain is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum KeepReason {
-    /// It is the newest that can be restored.
+    /// It is the newest restorable chain.
     Newest,
-    /// It ends after the instant up to which everything stays restorable.
+    /// It ends at or after the instant from which everything must stay restorable.
     Within(Timestamp),
     /// It is among the fulls that are kept.
     Counted(u32),
-    /// Somebody needs it.
+    /// It is in use.
     Used(String),
     /// Its objects are locked.
     Locked(Timestamp),
-    /// Nobody here knows what it holds, and so not whether it is the last of it.
+    /// Its content is unknown to this cluster, so it may be the last backup of that content.
     Unknown,
-    /// Something else.
+    /// Another obstacle.
     Obstacle(String),
 }
 
 impl Decision {
-    /// Whether the chain is to be removed.
+    /// Returns whether the chain is to be removed.
     pub(crate) fn goes(&self) -> bool {
         !matches!(self, Self::Stays(_))
     }
 
-    /// In words; empty for a chain that goes by the rule.
+    /// Describes the decision. Returns an empty string for a chain that expires by the rule.
     pub(crate) fn reason(&self) -> String {
         match self {
             Self::Expires => String::new(),
@@ -84,9 +84,9 @@ impl Decision {
     }
 }
 
-/// Decides of every chain, in the order in which they are given.
+/// Returns a decision for every chain, in the given order.
 pub(crate) fn decide(chains: &[ChainFacts], rule: Rule, now: Timestamp) -> Vec<Decision> {
-    // What is marked is a backup no more.
+    // A marked chain no longer counts as a backup.
     let mut whole: BTreeMap<&str, Vec<&ChainFacts>> = BTreeMap::new();
     for chain in chains
         .iter()
@@ -116,7 +116,7 @@ pub(crate) fn decide(chains: &[ChainFacts], rule: Rule, now: Timestamp) -> Vec<D
     chains.iter().map(decision).collect()
 }
 
-/// Lets only so many go, the first ones: the others are the next expiry's.
+/// Limits the removals to the first `most` chains, and leaves the others for the next expiry.
 pub(crate) fn limit(decisions: &mut [Decision], most: usize) {
     let too_many = decisions.iter_mut().filter(|it| it.goes()).skip(most);
     for decision in too_many {
@@ -125,14 +125,15 @@ pub(crate) fn limit(decisions: &mut [Decision], most: usize) {
     }
 }
 
-/// Why a chain stays, beside those of the same that can be restored.
+/// Returns why a chain is kept, given the restorable chains of its lineage.
 fn why_stays(
     chain: &ChainFacts,
     others: &[&ChainFacts],
     rule: Rule,
     now: Timestamp,
 ) -> Option<KeepReason> {
-    // The one with the newest rows; an older full may be the one that goes on.
+    // Use the chain with the newest rows, because an older full may be the one that is still
+    // extended.
     let newest = others.iter().max_by_key(|other| (other.end, &other.full));
     if newest.is_none_or(|newest| newest.full == chain.full) {
         return Some(KeepReason::Newest);
@@ -167,7 +168,7 @@ mod tests {
         Timestamp::from_millis(number * DAY)
     }
 
-    /// A chain whose full was taken on one day and whose last layer on another.
+    /// Returns a chain whose full is on day `start` and whose last layer is on day `end`.
     fn chain(start: u64, end: u64) -> ChainFacts {
         ChainFacts {
             full: format!("{start:05}"),
@@ -206,7 +207,7 @@ mod tests {
             reasons(&chains, older_than(20)),
             ["goes", beyond, beyond, newest]
         );
-        // The window lies within the second one: it stays whole.
+        // The cutoff falls within the second chain, which is kept whole.
         assert_eq!(
             reasons(&chains, older_than(15))[..2],
             ["goes", "it reaches beyond 1970-01-16T00:00:00Z"]
@@ -276,7 +277,7 @@ mod tests {
         );
         let decisions = decide(&chains, older_than(90), day(100));
         assert_eq!(decisions[3], Decision::IsFinished);
-        // Of nothing but damaged ones none goes: who knows what can be saved.
+        // If all chains are damaged, none is removed, because some data may be salvageable.
         let damaged = ChainFacts {
             is_restorable: false,
             ..chain(1, 1)
@@ -407,7 +408,8 @@ mod tests {
             }
         }
 
-        /// Whatever of it was marked, and whatever of that is gone: the same chains go, and no others.
+        /// The same chains expire, regardless of which were marked and which of those are already
+        /// gone.
         #[test]
         fn a_removal_that_was_cut_off_is_finished_and_takes_nothing_more(
             chains in any_chains(), rule in any_rule(), cut in 0usize..12, gone in 0usize..12

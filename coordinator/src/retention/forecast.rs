@@ -1,14 +1,14 @@
-//! When the schedules of this cluster remove a chain: what lists of backups show.
+//! Forecasts when this cluster's schedules will remove a chain, for backup listings.
 
 use holdfast_ledger::{Ledger, ScheduleRecord};
 use holdfast_types::{Age, Keep, LayerPath, ScheduleId, ScheduledLayer, Timestamp};
 
-/// What becomes of a chain.
+/// The forecast for one chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Forecast {
-    /// When it goes, as far as its age decides.
+    /// The time at which it expires by age.
     pub(crate) expires: Option<Timestamp>,
-    /// What has to happen before, or why it stays.
+    /// The conditions for its removal, or the reason why it is kept.
     pub(crate) kept: String,
 }
 
@@ -19,13 +19,13 @@ pub(crate) struct ListedChain<'a> {
     pub(crate) end: Timestamp,
 }
 
-/// What becomes of each chain of a collection.
+/// Returns the forecast for each chain of a collection.
 pub(crate) fn forecast(
     ledger: &Ledger,
     collection: &str,
     chains: &[ListedChain<'_>],
 ) -> Vec<Forecast> {
-    // What a chain holds is known of those that this cluster wrote.
+    // The content is known only for chains that this cluster wrote.
     let layer = |full: &str| (ledger.catalogue()).layer(collection, &LayerPath::full(full));
     let lineages: Vec<Option<(String, String)>> = chains
         .iter()
@@ -64,7 +64,8 @@ fn said(what: impl Into<String>) -> Forecast {
     }
 }
 
-/// What becomes of a chain beside those of the same. It is what [`super::decide`] will find, as far as that is known now.
+/// Returns the forecast for a chain among those of its lineage. It predicts the result of
+/// [`super::decide`] from current information.
 fn of_chain(
     chain: ListedChain<'_>,
     same: &[ListedChain<'_>],

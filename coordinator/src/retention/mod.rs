@@ -1,7 +1,7 @@
-//! Retention: which chains of a collection expire, and the job that removes them.
+//! Retention: decides which chains of a collection expire, and submits the job that removes them.
 //!
-//! What is there is read from the collection itself each time; the ledger says who needs it, and, of encrypted chains of this cluster, what they
-//! hold: no key is needed.
+//! The chains are read from the collection each time. The ledger records which are in use, and what
+//! this cluster's encrypted chains contain, so no key is needed.
 
 mod decide;
 mod forecast;
@@ -28,14 +28,14 @@ use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;
 use crate::submit::{catch_up, earlier_job, own_key, propose};
 
-/// Chains that are looked at at once.
+/// The number of chains that are inspected at once.
 const AT_ONCE: usize = 8;
-/// How often it is decided again because a job came between.
+/// The maximum number of attempts to decide, if another job intervenes.
 const ATTEMPTS: usize = 3;
 const DAY: u64 = 24 * 3600 * 1000;
 
-/// Decides which chains of a collection expire, and unless it is only to be seen what would, starts the job that removes them. Without such
-/// chains there is no job.
+/// Decides which chains of a collection expire, and starts the job that removes them. There is no
+/// job for a dry run, or if no chain expires.
 pub(crate) async fn expire(
     core: &Core,
     request: v1::ExpireBackupsRequest,
@@ -73,16 +73,16 @@ pub(crate) async fn expire(
 struct ExpiryRequest<'a> {
     collection: &'a Collection,
     rule: Rule,
-    /// Only chains of this lineage, and what is left of expired ones.
+    /// Restricts the expiry to this lineage and to the remains of expired chains.
     lineage: Option<String>,
-    /// Only decide.
+    /// Whether to only decide, without removing anything.
     is_dry: bool,
     key: Option<RequestKey>,
-    /// What opens encrypted chains that the ledger knows nothing of.
+    /// The keys for encrypted chains that the ledger has no record of.
     ring: KeyRing,
 }
 
-/// Decides of every chain, and starts the job that removes those that go, if there are any.
+/// Decides on every chain, and starts the job that removes the expired ones, if there are any.
 async fn carry_out(
     core: &Core,
     order: &ExpiryRequest<'_>,
@@ -116,7 +116,7 @@ async fn carry_out(
         });
         match propose(core, spec, order.key.clone(), now).await {
             Ok(submitted) => return Ok((decided, Some(submitted))),
-            // Somebody has begun to need one of the chains: then it stays.
+            // One of the chains has come into use. The next attempt keeps it.
             Err(fault) if fault.code == ErrorCode::FailedPrecondition => refusal = Some(fault),
             Err(fault) => return Err(fault),
         }
@@ -124,7 +124,7 @@ async fn carry_out(
     Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "no expiry was begun")))
 }
 
-/// A chain as the collection holds it.
+/// A chain as it is stored in the collection.
 struct StoredChain {
     facts: ChainFacts,
     layers: u32,
@@ -149,7 +149,7 @@ fn view((chain, decision): &(StoredChain, Decision)) -> v1::ExpiringChain {
 struct LedgerChains {
     cluster: ClusterId,
     used: BTreeMap<String, ChainUse>,
-    /// Of those that this cluster wrote: what they hold, and over how many stores they are spread.
+    /// The source, target and number of stores of each chain that this cluster wrote.
     held: BTreeMap<String, (SourceName, Target, u16)>,
 }
 
@@ -168,7 +168,7 @@ fn known(ledger: &Ledger, address: &str) -> Result<LedgerChains, Fault> {
             .entry(layer.path.full.clone())
             .or_insert_with(|| (layer.source.clone(), layer.target.clone(), layer.stores));
         entry.2 = entry.2.max(layer.stores);
-        // A chain is what its full is.
+        // The full determines the chain's source and target.
         if layer.path.incremental.is_none() {
             (entry.0, entry.1) = (layer.source.clone(), layer.target.clone());
         }
@@ -180,7 +180,8 @@ fn known(ledger: &Ledger, address: &str) -> Result<LedgerChains, Fault> {
     })
 }
 
-/// Looks at all chains, the oldest first; those that were marked before come first.
+/// Inspects all chains. Returns the previously marked ones first, and then the others from oldest
+/// to newest.
 async fn look(
     core: &Core,
     store: &CollectionStore,
@@ -255,12 +256,12 @@ async fn look(
 struct ChainHead {
     lineage: Option<String>,
     is_restorable: bool,
-    /// At least so many stores have something of it.
+    /// A lower bound on the number of stores that hold part of the chain.
     stores: u16,
 }
 
-/// What a chain holds: only chains of one lineage are compared. A server that is backed up without a cluster is the same one each time, though each backup is
-/// made by a cluster of its own.
+/// Returns a chain's lineage. Only chains of one lineage are compared. The lineage of a server that
+/// is backed up without a cluster omits the cluster, because each backup has its own.
 fn lineage_of(cluster: ClusterId, source: &SourceName, target: &Target) -> String {
     match source.is_of_server() {
         true => format!("{source} {}", target.normal()),
@@ -285,9 +286,9 @@ async fn lineage(
     if matches!(loaded, Ok(None)) && own.is_none() && !ring.is_empty() {
         loaded = match open_chain(core, store, full, ring).await {
             Ok(chain) => chain.store.load_layer(&path).await.map(Some),
-            // A service that does not answer may know the key.
+            // An unresponsive key service may still have the key.
             Err(fault) if fault.is_retryable() => return Err(fault),
-            // Other chains have other keys.
+            // Other chains may have other keys.
             Err(_) => Ok(None),
         };
     }
@@ -300,7 +301,7 @@ async fn lineage(
                 stores: u16::try_from(manifest.tiers.len().saturating_add(1)).unwrap_or(u16::MAX),
             })
         }
-        // Encrypted: that its manifest is there is all that can be told without its key.
+        // The chain is encrypted. Without its key, only the existence of its manifest is known.
         Ok(None) => Ok(ChainHead {
             is_restorable: true,
             lineage: by_ledger,
@@ -322,7 +323,8 @@ fn is_damage(fault: &Fault) -> bool {
     )
 }
 
-/// A chain whose data is in more stores than were given would be removed in part.
+/// Returns an obstacle if a chain has more stores than were given, because it would be removed only
+/// in part.
 fn missing_stores(
     known: &LedgerChains,
     store: &CollectionStore,
@@ -336,10 +338,11 @@ fn missing_stores(
     })
 }
 
-/// A backup of another cluster that may be under way: nobody here knows whether it is.
+/// Returns an obstacle if another cluster has an unfinished backup in the chain. This cluster
+/// cannot know whether it is still running.
 fn foreign_claim(known: &LedgerChains, unfinished: Vec<UnfinishedLayer>) -> Option<String> {
     let mut foreign = unfinished.into_iter().filter(|begun| {
-        // What this cluster's own jobs are about, the ledger knows.
+        // The ledger already tracks this cluster's own jobs.
         begun
             .claim
             .is_none_or(|claim| claim.cluster != known.cluster)

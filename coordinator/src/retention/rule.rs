@@ -3,20 +3,21 @@
 use holdfast_types::{Age, ErrorCode, Fault, Keep, Timestamp};
 use std::fmt;
 
-/// Which chains may go. A chain goes if everything that is said allows it.
+/// The conditions for removing a chain. A chain is removed only if all given conditions allow it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Rule {
-    /// Those that end before this instant: everything that could be restored since then stays restorable.
+    /// Allows removing chains that end before this instant. Every later restore point is kept.
     pub(crate) before: Option<Timestamp>,
-    /// Those that have at least so many newer fulls of the same.
+    /// Allows removing chains that have at least this many newer fulls of the same lineage.
     pub(crate) keep_fulls: Option<u32>,
 }
 
 impl Rule {
-    /// Reads what a request says: an age or a time, and how many fulls stay; empty and 0: nothing is said.
+    /// Parses a request's age or time, and the number of fulls to keep. An empty text and 0 mean
+    /// unspecified.
     ///
     /// # Errors
-    /// `InvalidArgument` if neither is said, or one is not understood.
+    /// `InvalidArgument` if neither is specified, or one is invalid.
     pub(crate) fn read(older_than: &str, keep_fulls: u32, now: Timestamp) -> Result<Self, Fault> {
         let before = match older_than.trim() {
             "" => None,
@@ -33,7 +34,7 @@ impl Rule {
         Ok(Self { before, keep_fulls })
     }
 
-    /// What a schedule no longer keeps.
+    /// Returns the rule for a schedule's retention.
     pub(super) fn of(keep: Keep, now: Timestamp) -> Self {
         Self {
             before: keep.age.map(|age| now.minus(age)),
@@ -54,7 +55,7 @@ impl fmt::Display for Rule {
 }
 
 fn read_instant(text: &str, now: Timestamp) -> Result<Timestamp, Fault> {
-    // `-30d` is 30 days ago, as wherever else SQL takes a time.
+    // `-30d` means 30 days ago, as everywhere else that SQL accepts a time.
     if let Some(Age(age)) = Age::read(text.strip_prefix('-').unwrap_or(text))? {
         return Ok(now.minus(age));
     }

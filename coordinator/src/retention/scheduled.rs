@@ -1,4 +1,4 @@
-//! What schedules no longer keep.
+//! The expiry of chains that schedules no longer keep.
 
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{Action, LastExpiry, ScheduleRecord};
@@ -11,29 +11,29 @@ use crate::core::Core;
 use crate::location::{Collection, written};
 use crate::submit::earlier_job;
 
-/// For how long it is tried again while a chain that is no longer kept is still needed, or the store cannot be reached. What stays then goes
-/// after a later run.
+/// How long to retry while an expired chain is still in use or the store is unreachable. Any chain
+/// that remains is removed after a later run.
 const PATIENCE: Millis = Millis(600_000);
 
-/// A schedule of fulls, for which it is due to look for chains that it no longer keeps.
+/// A full schedule whose expiry is due.
 pub(crate) struct DueExpiry {
     pub(crate) schedule: ScheduleId,
-    /// Since when.
+    /// The time at which it became due.
     due: Timestamp,
     record: ScheduleRecord,
-    /// How long, or the schedule that keeps the same for ever.
+    /// The retention, or the schedule that keeps the same backups for ever.
     keep: Result<Keep, ScheduleId>,
 }
 
-/// Whether a schedule's expiry is done or must be tried again.
+/// Whether a schedule's expiry is done or must be retried.
 pub(crate) enum ExpiryOutcome {
-    /// This is to be told to the ledger.
+    /// The expiry is done, and this action records it in the ledger.
     Done(Action),
-    /// It is looked again soon, for this reason.
+    /// The expiry must be retried soon, for this reason.
     Again(String),
 }
 
-/// All that is due.
+/// Returns all due expiries.
 pub(crate) fn due_expiries(core: &Core) -> Vec<DueExpiry> {
     core.replica.read(|ledger| {
         let due = ledger.keeps().filter_map(|it| {
@@ -50,18 +50,19 @@ pub(crate) fn due_expiries(core: &Core) -> Vec<DueExpiry> {
 }
 
 impl DueExpiry {
-    /// Starts the job that removes what is no longer kept, if there is anything.
+    /// Starts the job that removes the expired chains, if there are any.
     pub(crate) async fn look(&self, core: &Core) -> ExpiryOutcome {
         let is_patient = core.env.clock.now().since(self.due) < PATIENCE;
         let result = match self.expire(core).await {
             Ok(ExpiryCheck::Waits(why)) if is_patient => return ExpiryOutcome::Again(why),
             Ok(ExpiryCheck::Waits(_)) => LastExpiry::Nothing,
             Ok(ExpiryCheck::Told(result)) => result,
-            // Whether there is a job is not known: its key tells, whenever that is.
+            // It is unknown whether a job exists. Retry without a time limit, because the request
+            // key resolves that.
             Err(fault) if matches!(fault.code, ErrorCode::Unknown | ErrorCode::NoLeader) => {
                 return ExpiryOutcome::Again(fault.to_string());
             }
-            // The store is away, or another expiry is under way in the collection.
+            // The store is unavailable, or another expiry is running in the collection.
             Err(fault)
                 if is_patient
                     && (fault.is_retryable() || fault.code == ErrorCode::FailedPrecondition) =>
@@ -78,7 +79,7 @@ impl DueExpiry {
     }
 
     async fn expire(&self, core: &Core) -> Result<ExpiryCheck, Fault> {
-        // The expiry's own: whoever looks again gets the job that there is.
+        // The expiry has its own request key, so that a retry gets the existing job.
         let key = RequestKey::of_expiry(self.schedule, self.due);
         if let Some(earlier) = earlier_job(core, Some(&key)) {
             return Ok(ExpiryCheck::Told(LastExpiry::Job(JobId(earlier.job))));
@@ -97,7 +98,7 @@ impl DueExpiry {
         let order = ExpiryRequest {
             collection: &collection,
             rule: Rule::of(keep, now),
-            // Without a cluster there is no schedule either.
+            // A schedule cannot exist without a cluster.
             lineage: Some(lineage.unwrap_or_default()),
             is_dry: false,
             key: Some(key),
@@ -107,7 +108,8 @@ impl DueExpiry {
         if let Some(submitted) = submitted {
             return Ok(ExpiryCheck::Told(LastExpiry::Job(JobId(submitted.job))));
         }
-        // The last job of a chain has left something to sweep, or its hold is about to be released.
+        // A chain may be in use briefly, because its last job awaits a sweep or its hold is about
+        // to be released.
         let waits = chains.iter().find_map(|(chain, decision)| match decision {
             Decision::Stays(KeepReason::Used(who)) => Some(format!("{}: {who}", chain.facts.full)),
             _ => None,
@@ -119,7 +121,7 @@ impl DueExpiry {
 /// The result of checking a schedule's chains.
 enum ExpiryCheck {
     Told(LastExpiry),
-    /// A chain that is no longer kept is needed at present.
+    /// An expired chain is currently in use.
     Waits(String),
 }
 

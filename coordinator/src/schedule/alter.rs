@@ -15,10 +15,10 @@ use crate::core::Core;
 use crate::encryption::for_schedule;
 use crate::submit;
 
-/// Changes a schedule, and what it shares with its pair.
+/// Changes a schedule, including the settings that it shares with its pair.
 ///
 /// # Errors
-/// `NotFound` if there is none; what a change is refused with.
+/// `NotFound` if the schedule does not exist, or the error with which a change is refused.
 pub(crate) async fn alter(
     core: &Core,
     request: v1::AlterScheduleRequest,
@@ -59,7 +59,8 @@ pub(crate) async fn alter(
             layer: Some(v1::submit_backup_request::Layer::Full(true)),
             ..v1::SubmitBackupRequest::default()
         };
-        // A move to where backups are already is no accident: the schedule goes on with a full there.
+        // A move to a collection that has backups is deliberate. The schedule continues there with
+        // a full.
         let moved = submit::read_template(core, backup, true).await?;
         change.collection = Some((moved.collection, moved.access));
     }
@@ -107,7 +108,7 @@ where
     text.map(str::parse).transpose()
 }
 
-/// A schedule of fulls, and that of its incrementals.
+/// A full schedule and its incremental schedule.
 struct Pair {
     full: ScheduleRecord,
     incremental: Option<ScheduleRecord>,
@@ -140,15 +141,15 @@ pub(super) fn no_such_schedule(id: ScheduleId) -> Fault {
         .hint("list the schedules with `holdfast schedule list`")
 }
 
-/// The present cadences.
+/// The current cadences.
 struct Cadences<'a> {
     full: &'a str,
     incremental: Option<&'a str>,
 }
 
 impl Cadences<'_> {
-    /// What new cadences amount to: SET RECURRING is that of the incrementals if there are any, and SET FULL BACKUP makes or drops their
-    /// schedule, as in CockroachDB.
+    /// Translates new cadences into a change. As in CockroachDB, SET RECURRING applies to the
+    /// incrementals if there are any, and SET FULL BACKUP creates or drops their schedule.
     fn change(
         &self,
         recurring: Option<&str>,
@@ -203,7 +204,7 @@ mod tests {
 
     #[test]
     fn new_cadences_make_and_drop_the_incrementals_schedule() {
-        /// The cadences before, what is set, and the cadences after.
+        /// The old cadences, the requested change, and the new cadences.
         type Case = (
             (&'static str, Option<&'static str>),
             (Option<&'static str>, Option<&'static str>),

@@ -1,4 +1,5 @@
-//! The request for a backup of a schedule, with the keys and the secrets that the ledger keeps sealed.
+//! Builds the request for a scheduled backup, with the keys and secrets that the ledger stores
+//! encrypted.
 
 use holdfast_keys::KeyRing;
 use holdfast_ledger::ScheduleRecord;
@@ -11,7 +12,7 @@ use crate::encryption::{of_schedule, read_ring};
 use crate::location::written;
 use crate::submit::wire_target;
 
-/// Asks for a backup as a schedule takes them. Without `as_of` it is as of the present.
+/// Builds a backup request from a schedule. An empty `as_of` means the present.
 pub(crate) fn make_request(
     core: &Core,
     record: &ScheduleRecord,
@@ -38,14 +39,14 @@ pub(crate) fn make_request(
     })
 }
 
-/// The keys from before, in the order in which the record has them.
+/// Returns the schedule's former keys, in the record's order.
 pub(crate) fn former_rings(core: &Core, record: &ScheduleRecord) -> Result<Vec<KeyRing>, Fault> {
     let former = record.former_keys.iter();
     let rings = former.map(|former| read_ring(open_keys(core, former.keys.as_ref())?));
     rings.collect()
 }
 
-/// The keys of a schedule, as a request has them.
+/// Decrypts a schedule's keys for use in a request.
 pub(crate) fn open_keys(
     core: &Core,
     keys: Option<&ScheduleKeys>,

@@ -1,11 +1,12 @@
-//! Whether a schedule's chain has ended, and when the next full is taken.
+//! Decides whether a schedule's chain has ended, and when the next full is taken.
 //!
-//! A chain ends when its source no longer keeps the history for the next incremental, or when a run finds that none can follow. The schedule of fulls
-//! then runs at once.
+//! A chain ends when its source no longer keeps the history for the next incremental, or when a run
+//! finds that none can follow. The full schedule then runs immediately.
 //!
-//! A full is expensive on a large source. None is taken if the regular one is due before the next incremental. If no incremental followed an extra full,
-//! the next one waits until an incremental is due, and at least as long as the last full took. All of this is computed from the ledger, so a new leader
-//! takes no extra full.
+//! A full is expensive on a large source. None is taken if the regular one is due before the next
+//! incremental. If no incremental followed an extra full, the next one waits until an incremental
+//! is due, and at least as long as the last full took. All of this is computed from the ledger, so
+//! a new leader takes no extra full.
 
 use holdfast_ledger::{Job, LastRun, LayerRecord, Ledger, ScheduleRecord};
 use holdfast_types::{
@@ -17,8 +18,9 @@ use std::collections::BTreeSet;
 use super::cron::Cron;
 use crate::submit::is_alone;
 
-/// Whether an incremental that fails with this has found its chain unusable, so that only a full helps. Without a job it was a coordinator that looked at the
-/// chain; a job also says of its source that something is damaged or missing.
+/// Returns whether this error of an incremental means that its chain is unusable and a full is
+/// needed. Without a job, the error comes from a coordinator that read the chain. A job's "damaged"
+/// or "missing" may concern its source instead.
 pub(crate) fn ends_chain(job: Option<JobId>, fault: &Fault) -> bool {
     match fault.code {
         ErrorCode::HistoryGone | ErrorCode::ChainRule => true,
@@ -27,7 +29,7 @@ pub(crate) fn ends_chain(job: Option<JobId>, fault: &Fault) -> bool {
     }
 }
 
-/// The error with which a schedule's last run has found its chain unusable.
+/// Returns the error of a schedule's last run, if that run found its chain unusable.
 fn end_found(record: &ScheduleRecord) -> Option<&Fault> {
     match record.last.as_ref()? {
         LastRun {
@@ -38,10 +40,10 @@ fn end_found(record: &ScheduleRecord) -> Option<&Fault> {
     }
 }
 
-/// Tells which schedules have a chain that has ended.
+/// Determines which schedules have a chain that has ended.
 pub(crate) struct ChainEnds<'a> {
     ledger: &'a Ledger,
-    /// Source and collection of each chain that a hold keeps history for.
+    /// The source and collection of each chain for which a hold retains history.
     held: BTreeSet<(&'a SourceName, &'a str)>,
 }
 
@@ -58,7 +60,8 @@ impl<'a> ChainEnds<'a> {
         }
     }
 
-    /// Why no incremental can follow; `None` if one can, as far as the ledger tells, and for schedules that take none.
+    /// Returns why no incremental can follow. Returns `None` if one can according to the ledger, or
+    /// if the schedule takes no incrementals.
     pub(crate) fn why(&self, record: &ScheduleRecord) -> Option<String> {
         if record.layer != ScheduledLayer::Incremental || record.waits_for_full {
             return None;
@@ -91,13 +94,14 @@ impl<'a> ChainEnds<'a> {
         })
     }
 
-    /// Whether a full follows in the place of a schedule's incrementals, because their chain has ended.
+    /// Returns whether a full replaces a schedule's incrementals because their chain has ended.
     pub(crate) fn is_followed(&self, record: &ScheduleRecord) -> bool {
         let full = record.partner.and_then(|id| self.ledger.schedule(id));
         full.is_some_and(ScheduleRecord::is_active) && self.why(record).is_some()
     }
 
-    /// Whether the last run of a schedule has found a chain unusable which another one has followed.
+    /// Returns whether a schedule's last run found a chain unusable that a newer chain has since
+    /// replaced.
     pub(crate) fn is_past(&self, record: &ScheduleRecord) -> bool {
         let is_later = |full: &LayerRecord| Some(full.committed_at) > record.last_due;
         record.layer == ScheduledLayer::Incremental
@@ -105,7 +109,8 @@ impl<'a> ChainEnds<'a> {
             && self.newest_full(record).is_some_and(is_later)
     }
 
-    /// The newest full of a schedule's source in its collection, without those that were to start no chain.
+    /// Returns the newest full of a schedule's source in its collection, ignoring fulls that were
+    /// not meant to start a chain.
     fn newest_full(&self, record: &ScheduleRecord) -> Option<&'a LayerRecord> {
         let template = &record.template;
         let layers = self.ledger.catalogue().of_collection(&template.collection);
@@ -117,7 +122,7 @@ impl<'a> ChainEnds<'a> {
         })
     }
 
-    /// Whether a full of the same is being taken, whoever asked for it.
+    /// Returns whether any job is taking a full of the same source into the same collection.
     pub(crate) fn is_full_under_way(&self, record: &ScheduleRecord) -> bool {
         let template = &record.template;
         let mut jobs = self.ledger.unsettled_jobs();
@@ -135,7 +140,7 @@ impl<'a> ChainEnds<'a> {
         })
     }
 
-    /// The schedules of fulls that are to run now, each with why its chain has ended.
+    /// Returns the full schedules that must run now, each with the reason why its chain has ended.
     pub(crate) fn fulls_due(&self, now: Timestamp) -> Vec<(ScheduleId, String)> {
         let active = self.ledger.schedules().filter(|record| record.is_active());
         let due = active.filter_map(|record| {
@@ -149,7 +154,7 @@ impl<'a> ChainEnds<'a> {
         due.collect()
     }
 
-    /// When a full follows a chain that has ended; `None` if either schedule is paused.
+    /// Returns when a full follows an ended chain, or `None` if either schedule is paused.
     pub(crate) fn next_full(
         &self,
         record: &ScheduleRecord,
@@ -162,7 +167,7 @@ impl<'a> ChainEnds<'a> {
         })
     }
 
-    /// Until when no other full is taken in the place of a schedule's incrementals.
+    /// Returns the time before which no further full replaces a schedule's incrementals.
     fn backoff_until(&self, record: &ScheduleRecord, full: &ScheduleRecord) -> Timestamp {
         let last = full.last.as_ref().and_then(|last| last.job);
         let last = last.and_then(|job| self.ledger.job(job));
@@ -180,7 +185,7 @@ impl<'a> ChainEnds<'a> {
         }
     }
 
-    /// Whether the chain that a full has begun went on.
+    /// Returns whether the chain that a full started has an incremental.
     fn has_incremental(&self, full: &Job) -> bool {
         let JobSpec::Backup(spec) = full.spec().as_ref() else {
             return false;
@@ -195,7 +200,7 @@ impl<'a> ChainEnds<'a> {
 #[derive(Debug, Clone, Copy)]
 struct FullRun {
     ended: Timestamp,
-    /// Without the time in which it was paused: that cost nobody anything.
+    /// The duration without pauses, which put no load on the source.
     took: Millis,
 }
 
@@ -214,12 +219,13 @@ impl FullRun {
     }
 }
 
-/// Whether a cron expression names this very instant.
+/// Returns whether a cron expression matches exactly this instant.
 fn is_time_of(cron: &str, time: Timestamp) -> bool {
     Cron::read(cron).is_ok_and(|cron| cron.next_after(time.minus(Millis(1000))) == Some(time))
 }
 
-/// How long it is waited after a full that was due then and has brought no chain that went on.
+/// Returns the end of the backoff after a full that was due at `due` and whose chain did not
+/// continue.
 fn rest_after(incrementals: &str, due: Timestamp, run: Option<FullRun>) -> Timestamp {
     let cron = Cron::read(incrementals).ok();
     let next = cron.and_then(|cron| cron.next_after(due));
@@ -242,10 +248,10 @@ mod tests {
             })
         };
         for (run, expected) in [
-            // It could not be submitted.
+            // The full could not be submitted.
             (None, "09:00"),
             (run("08:10", 5), "09:00"),
-            // At most half of the time is spent on them.
+            // Such fulls take at most half of the time.
             (run("08:50", 45), "09:35"),
             (run("12:05", 240), "16:05"),
         ] {

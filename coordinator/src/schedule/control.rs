@@ -13,10 +13,11 @@ use crate::core::Core;
 use crate::replica::unexpected;
 use crate::submit;
 
-/// Does what an operator requests.
+/// Applies an operator's request to a schedule.
 ///
 /// # Errors
-/// `NotFound` if there is no such schedule; `FailedPrecondition` to run one that is paused, or incrementals whose chain has ended.
+/// `NotFound` if there is no such schedule. `FailedPrecondition` for a run of a paused schedule, or
+/// of incrementals whose chain has ended.
 pub(crate) async fn control(
     core: &Core,
     request: v1::ControlScheduleRequest,
@@ -64,7 +65,7 @@ pub(crate) async fn control(
     })
 }
 
-/// Refuses to run incrementals that would be left out, because their chain has ended.
+/// Refuses to run incrementals that would be skipped because their chain has ended.
 fn check_chain(ledger: &Ledger, id: ScheduleId) -> Result<(), Fault> {
     let ends = ChainEnds::of(ledger);
     let record = ledger.schedule(id).filter(|record| record.is_active());

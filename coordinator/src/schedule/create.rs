@@ -1,4 +1,4 @@
-//! Making schedules.
+//! Creating schedules.
 
 use holdfast_ledger::{Action, Outcome};
 use holdfast_proto::v1;
@@ -14,7 +14,7 @@ use crate::core::Core;
 use crate::replica::unexpected;
 use crate::submit;
 
-/// A word, or what is usual without one.
+/// Parses a keyword, or returns the default for an empty text.
 pub(super) fn word<T>(text: &str) -> Result<T, Fault>
 where
     T: std::str::FromStr<Err = Fault> + Default,
@@ -25,7 +25,8 @@ where
     }
 }
 
-/// Whether the request asks for nothing, because there is a schedule of its label.
+/// Returns whether the request is a no-op, because it has `if_not_exists` and a schedule with its
+/// label exists.
 pub(crate) async fn is_there(
     core: &Core,
     request: &v1::CreateScheduleRequest,
@@ -40,11 +41,11 @@ pub(crate) async fn is_there(
     }))
 }
 
-/// Makes a schedule, or a pair; nothing if it `is_there` already.
+/// Creates a schedule or a pair. Does nothing if `is_there` is set.
 ///
 /// # Errors
-/// What a backup submitted now would be refused with; `InvalidArgument` for cadences and words that are none; `AlreadyExists` for a
-/// collection with backups.
+/// Any error that would refuse the backup if it were submitted now. `InvalidArgument` for an
+/// invalid cadence or keyword. `AlreadyExists` for a collection that has backups.
 pub(crate) async fn create(
     core: &Core,
     request: v1::CreateScheduleRequest,
@@ -114,7 +115,7 @@ pub(crate) async fn create(
         schedule: Box::new(schedule),
         if_not_exists,
     };
-    // Together, so that no schedule is without what was said of it.
+    // Use one batch, so that a schedule never exists without its requested settings.
     let keep = Action::KeepChains {
         schedule: full,
         change: keep,
@@ -133,7 +134,8 @@ pub(crate) async fn create(
     }
 }
 
-/// What would be made, as far as it is known: incrementals are due when there is a full.
+/// Returns the schedules that would be created. Incrementals have no next run yet, because they
+/// wait for a full.
 fn planned(label: &str, pace: &Pace, first: Timestamp) -> Vec<v1::Schedule> {
     let schedule = |kind: &str, cron: &Cron, next: String| v1::Schedule {
         label: label.to_owned(),
@@ -149,7 +151,8 @@ fn planned(label: &str, pace: &Pace, first: Timestamp) -> Vec<v1::Schedule> {
     incremental.into_iter().chain([full]).collect()
 }
 
-/// Makes changes together, and gives the outcome of the first, without which the others are refused.
+/// Proposes actions as one batch, and returns the outcome of the first. The others are refused if
+/// the first one is.
 pub(super) async fn first_of(core: &Core, actions: Vec<Action>) -> Result<Outcome, Fault> {
     match core.replica.propose(Action::Batch(actions)).await? {
         Outcome::Batch(outcomes) => Ok(outcomes.into_iter().next().unwrap_or(Outcome::NoOp)),
@@ -157,7 +160,7 @@ pub(super) async fn first_of(core: &Core, actions: Vec<Action>) -> Result<Outcom
     }
 }
 
-/// Reads how long backups are kept; an empty age, `forever` and 0 take back what was said.
+/// Parses a retention setting. An empty age, `forever` and 0 clear the respective setting.
 pub(super) fn read_keep(age: Option<&str>, fulls: Option<u32>) -> Result<KeepChange, Fault> {
     let age = age.map(str::trim).map(|text| match Age::read(text) {
         Ok(Some(Age(age))) => Ok(age),
@@ -175,7 +178,7 @@ pub(super) fn read_keep(age: Option<&str>, fulls: Option<u32>) -> Result<KeepCha
     })
 }
 
-/// Reads what is backed up.
+/// Builds the backup template from the request.
 async fn template(
     core: &Core,
     request: v1::CreateScheduleRequest,
@@ -197,7 +200,7 @@ async fn template(
     submit::read_template(core, backup, ignores_existing).await
 }
 
-/// When the first full is taken.
+/// Returns the time of the first full.
 fn first_run(text: &str, pace: &Pace, now: Timestamp) -> Result<Timestamp, Fault> {
     match text {
         "" if pace.is_chosen => Ok(now),
@@ -210,7 +213,7 @@ fn first_run(text: &str, pace: &Pace, now: Timestamp) -> Result<Timestamp, Fault
     }
 }
 
-/// The next time of a cadence.
+/// Returns the next time of a cadence.
 pub(super) fn next_of(cron: &Cron, now: Timestamp) -> Result<Timestamp, Fault> {
     cron.next_after(now).ok_or_else(|| {
         Fault::new(

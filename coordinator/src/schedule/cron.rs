@@ -1,11 +1,11 @@
-//! When a schedule runs: five-field cron in UTC, and words for what is usual.
+//! The cadence of a schedule: five-field cron in UTC, and keywords for common cases.
 
 use chrono::{DateTime, Utc};
 use croner::parser::{CronParser, Seconds, Year};
 use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
 use std::fmt;
 
-/// What the words stand for.
+/// The keywords and their cron expressions.
 const WORDS: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
     ("@daily", "0 0 * * *"),
@@ -18,7 +18,7 @@ const WORDS: [(&str, &str); 7] = [
 
 const FIELDS: usize = 5;
 
-/// A cadence: it is kept and shown as it was written.
+/// A cadence. It is stored and shown as it was written.
 #[derive(Debug, Clone)]
 pub(crate) struct Cron {
     text: String,
@@ -26,10 +26,10 @@ pub(crate) struct Cron {
 }
 
 impl Cron {
-    /// Reads a cadence.
+    /// Parses a cadence.
     ///
     /// # Errors
-    /// `InvalidArgument` for what is none, or never comes.
+    /// `InvalidArgument` if the text is invalid, or the cadence never occurs.
     pub(crate) fn read(text: &str) -> Result<Self, Fault> {
         let text = text.trim();
         let refuse = |why: String| {
@@ -67,7 +67,7 @@ impl Cron {
         }
     }
 
-    /// The first time after this one.
+    /// Returns the first occurrence after `time`.
     pub(crate) fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
         let time: DateTime<Utc> =
             DateTime::from_timestamp_micros(i64::try_from(time.as_micros()).ok()?)?;
@@ -76,7 +76,8 @@ impl Cron {
         Some(Timestamp::from_micros(micros))
     }
 
-    /// From its next time to the one after: what frequencies are compared by, as in CockroachDB.
+    /// Returns the interval between the next two occurrences. As in CockroachDB, frequencies are
+    /// compared by this.
     pub(crate) fn gap(&self, now: Timestamp) -> Option<Millis> {
         let first = self.next_after(now)?;
         Some(self.next_after(first)?.since(first))
@@ -121,7 +122,7 @@ mod tests {
                 "2026-12-07T02:30:00Z",
             ),
             ("0 0 29 2 *", "2026-12-01T08:00:00Z", "2028-02-29T00:00:00Z"),
-            // Either day, as cron has always had it.
+            // Either day field may match, as in traditional cron.
             ("0 0 13 * 5", "2026-12-01T08:00:00Z", "2026-12-04T00:00:00Z"),
         ];
         for (cron, after, expected) in cases {

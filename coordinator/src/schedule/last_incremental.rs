@@ -1,12 +1,14 @@
-//! The last incremental of a chain that a full follows.
+//! Takes the last incremental of a chain when a new full follows it.
 //!
-//! A chain can be restored up to its last incremental, and the next one from the end of its full on. Where every version is kept, the instants in between
-//! would be lost, though the source has their history. So one more incremental of the older chain is taken when the full has read everything: it ends
-//! no earlier than the full. It is submitted before the full's manifest is written, for from then on the source keeps the older chain's history only
-//! while a job needs it.
+//! A chain is restorable up to its last incremental, and the next chain from the end of its full.
+//! With revision history, the instants in between would be lost, although the source has their
+//! history. The older chain therefore gets one more incremental once the full has read everything,
+//! which ends no earlier than the full. It is submitted before the full's manifest is written,
+//! because afterwards the source keeps the older chain's history only while a job needs it.
 //!
-//! The full never fails for it, and waits [`PATIENCE`] at most: what keeps it from being taken is told in the log when the full is there. While the store is
-//! away neither is written, and both are tried again.
+//! The full never fails because of this incremental, and waits at most [`PATIENCE`] for it. If it
+//! cannot be taken, the reason is logged once the full is committed. While the store is
+//! unavailable, neither is written and both are retried.
 
 use holdfast_ledger::{Job, LayerRecord, Ledger, ScheduleRecord};
 use holdfast_proto::v1::submit_backup_request::Layer;
@@ -20,18 +22,18 @@ use super::chain_end::ChainEnds;
 use crate::core::Core;
 use crate::submit::{submit_scheduled, writer};
 
-/// How long a full waits until the last incremental is submitted.
+/// How long a full waits for the last incremental to be submitted.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How often it is looked meanwhile whether another incremental has ended.
+/// The interval between checks whether another incremental has ended.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// The step to take before a full's manifest is written.
 enum ClosingStep {
-    /// Nothing: no instant is lost, or none can be saved.
+    /// Do nothing, because no instant is lost or none can be saved.
     Nothing,
-    /// An incremental that is under way ends too early, and only one at a time is taken.
+    /// Wait for a running incremental that ends too early, because only one may run at a time.
     Wait,
-    /// One more is to be taken.
+    /// Take one more incremental.
     Take(Box<LastIncremental>),
 }
 
@@ -39,12 +41,13 @@ struct LastIncremental {
     record: ScheduleRecord,
     /// The directory of the chain's full.
     chain: String,
-    /// The full's end, where a source can be read as of the past.
+    /// The full's end, if the source can be read as of a past time.
     as_of: String,
     key: RequestKey,
 }
 
-/// Has the last incremental taken of the chain that a full follows, if that is due. Returns why it could not be.
+/// Submits the last incremental of the chain that a full follows, if one is needed. Returns the
+/// reason if that failed.
 pub(crate) async fn take_last_incremental(core: &Core, full: JobId) -> Option<String> {
     match tokio::time::timeout(PATIENCE, take(core, full)).await {
         Ok(Ok(())) => None,
@@ -121,7 +124,7 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
     }))
 }
 
-/// The schedule that keeps every version of what a full covers, in the same collection.
+/// Returns the schedule that keeps revision history for the full's target in the same collection.
 fn incrementals_of<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a ScheduleRecord> {
     let ends = ChainEnds::of(ledger);
     let target = full.target.normal();
@@ -138,7 +141,7 @@ fn incrementals_of<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a Sche
     })
 }
 
-/// The newest layer of the chain before that of a full.
+/// Returns the newest layer of the chain that precedes a full.
 fn former_chain<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a LayerRecord> {
     let catalogue = ledger.catalogue();
     if full.kind.is_logged() {
@@ -162,8 +165,8 @@ fn former_chain<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a LayerRe
     catalogue.newest(&full.collection, &newest.path.full)
 }
 
-/// Whether an incremental that is under way ends no earlier than a full that has read everything. That of a log ends where its servers are when all of a
-/// database is read.
+/// Returns whether a running incremental ends no earlier than a full that has read everything. A
+/// log-based incremental ends at its servers' position once a database has been read completely.
 fn ends_later(incremental: &Job, spec: &BackupSpec, full: Hlc) -> bool {
     if !spec.kind.is_logged() {
         return spec.end >= full;

@@ -1,5 +1,5 @@
-//! Schedules: how they are asked for, what they amount to, and how people see them. What runs them is
-//! [`crate::actors::schedule_clock`].
+//! Schedules: their requests, their semantics and their views. [`crate::actors::schedule_clock`]
+//! runs them.
 
 mod alter;
 mod backup_request;

@@ -1,17 +1,19 @@
-//! Whether a schedule has fallen behind: there ought to be a newer backup than there is.
+//! Determines whether a schedule is overdue, so that a newer backup should exist.
 //!
-//! What counts is the newest layer of what it backs up, not how its jobs went: a run that was never made, one that fails again and again and one
-//! that never ends all show here, and so does none that somebody has made up for by hand.
+//! Only the newest layer of the schedule's target counts, not the outcome of its jobs. A run that
+//! never started, keeps failing or never ends is therefore detected. A run that a manual backup has
+//! made up for is not reported.
 
 use holdfast_ledger::{Ledger, ScheduleRecord};
 use holdfast_types::{Millis, ScheduledLayer, Timestamp};
 
 use super::cron::Cron;
 
-/// A run takes a moment to begin.
+/// The time that a run is allowed for starting.
 const GRACE: Millis = Millis(60_000);
 
-/// Since when there ought to be a newer backup; `None` if all is well, and for schedules that do not run.
+/// Returns the time since which a newer backup should exist. Returns `None` if the schedule is up
+/// to date or inactive.
 pub(crate) fn overdue_since(
     ledger: &Ledger,
     record: &ScheduleRecord,
@@ -21,7 +23,7 @@ pub(crate) fn overdue_since(
     since(record, newest(ledger, record), is_running, now)
 }
 
-/// Where the newest layer ends that a schedule would have written.
+/// Returns the end of the newest layer of the kind that a schedule writes.
 pub(crate) fn newest(ledger: &Ledger, record: &ScheduleRecord) -> Option<Timestamp> {
     let template = &record.template;
     let target = template.target.normal();
@@ -45,13 +47,13 @@ fn since(
     }
     let cron = Cron::read(&record.cron).ok()?;
     let since = match (newest, record.last_due) {
-        // It was made for what was there already.
+        // Runs before the schedule's creation are not expected, even if an older backup exists.
         (Some(newest), _) => cron.next_after(newest.max(record.created_at))?,
-        // Its first run is yet to come.
+        // The first run has not happened yet.
         (None, None) => record.next_run?,
         (None, Some(_)) => cron.next_after(record.created_at)?,
     };
-    // A run that is under way has time until the next one.
+    // A run in progress has until the next one is due.
     let until = match is_running {
         true => cron.next_after(since)?,
         false => since,
@@ -71,7 +73,7 @@ mod tests {
         format!("2026-12-{text}:00Z").parse().expect("a time")
     }
 
-    /// A schedule of fulls at midnight that was made on the first.
+    /// Returns a schedule of fulls at midnight that was created on the first of the month.
     fn nightly() -> ScheduleRecord {
         let template = BackupTemplate {
             source: "bank".parse().expect("a name"),
@@ -107,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_schedule_is_overdue_when_a_newer_backup_ought_to_be_there() {
-        /// The newest backup, whether one is being made, the present, and since when it is overdue.
+        /// The newest backup, whether one is running, the current time, and the time since which it
+        /// is overdue.
         type Case = (
             Option<&'static str>,
             bool,
@@ -120,10 +123,10 @@ mod tests {
             (None, false, "02T00:05", Some("02T00:00")),
             (Some("05T00:00"), false, "05T20:00", None),
             (Some("05T00:00"), false, "06T00:01", Some("06T00:00")),
-            // It has time until the next one is due.
+            // A running backup has until the next one is due.
             (Some("05T00:00"), true, "06T10:00", None),
             (Some("05T00:00"), true, "07T00:01", Some("06T00:00")),
-            // What was there before says nothing of the schedule.
+            // A backup that predates the schedule does not make it overdue.
             (Some("01T00:00"), false, "01T20:00", None),
         ];
         for (newest, is_running, now, expected) in cases {

@@ -1,4 +1,4 @@
-//! How often fulls are taken, and how often incrementals between them.
+//! The cadences of fulls and of the incrementals between them.
 
 use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
 
@@ -10,19 +10,19 @@ const DAY: Millis = Millis(24 * 3_600_000);
 /// The requested cadence of fulls.
 #[derive(Debug, Clone)]
 pub(crate) enum FullsOption {
-    /// What fits the cadence.
+    /// Derive it from the recurring cadence.
     Fitting,
-    /// Every run is one.
+    /// Every run is a full.
     Always,
-    /// They have their own cadence.
+    /// Fulls have their own cadence.
     At(Box<Cron>),
 }
 
 impl FullsOption {
-    /// Reads the option: empty, `ALWAYS`, or a cadence.
+    /// Parses the option: empty, `ALWAYS`, or a cadence.
     ///
     /// # Errors
-    /// `InvalidArgument` for what is none.
+    /// `InvalidArgument` for any other text.
     pub(crate) fn read(text: &str) -> Result<Self, Fault> {
         match text.trim() {
             "" => Ok(Self::Fitting),
@@ -36,17 +36,18 @@ impl FullsOption {
 #[derive(Debug, Clone)]
 pub(crate) struct Pace {
     pub(crate) full: Cron,
-    /// `None`: every run is a full.
+    /// The cadence of incrementals. `None` if every run is a full.
     pub(crate) incremental: Option<Cron>,
-    /// Whether the fulls' cadence was chosen for the user: then the first is taken at once, as in CockroachDB.
+    /// Whether the cadence of fulls was chosen automatically. If so, the first full is taken
+    /// immediately, as in CockroachDB.
     pub(crate) is_chosen: bool,
 }
 
 impl Pace {
-    /// What a cadence and the option for fulls amount to.
+    /// Derives both cadences from the recurring cadence and the option for fulls.
     ///
     /// # Errors
-    /// `InvalidArgument` if fulls would be taken as often as incrementals.
+    /// `InvalidArgument` if fulls would be taken at least as often as incrementals.
     pub(crate) fn of(recurring: Cron, fulls: FullsOption, now: Timestamp) -> Result<Self, Fault> {
         let single = |full| Self {
             full,
@@ -91,7 +92,7 @@ mod tests {
 
     #[test]
     fn fulls_are_as_often_as_in_cockroachdb() {
-        /// What recurs, what is requested of fulls, and the cadences of both.
+        /// The recurring cadence, the option for fulls, and the resulting two cadences.
         type Case = (
             &'static str,
             &'static str,

@@ -1,4 +1,4 @@
-//! Schedules as people see them.
+//! Client views of schedules.
 
 use holdfast_ledger::{LastExpiry, LastRun, Ledger, ScheduleRecord};
 use holdfast_node::ClusterKey;
@@ -12,10 +12,10 @@ use crate::core::Core;
 use crate::location::shown as shown_stores;
 use crate::submit;
 
-/// The state of a schedule of incrementals that has no full yet, as in CockroachDB.
+/// The state of an incremental schedule that has no full yet, worded as in CockroachDB.
 const WAITING: &str = "Waiting for initial backup to complete";
 
-/// All schedules: the newest pair first, of a pair the incrementals first.
+/// Lists all schedules, the newest pair first. Within a pair, the incremental schedule comes first.
 pub(crate) async fn list(core: &Core) -> Result<v1::ListSchedulesResponse, Fault> {
     submit::catch_up(core).await?;
     Ok(core.replica.read(|ledger| {
@@ -34,9 +34,9 @@ pub(crate) async fn list(core: &Core) -> Result<v1::ListSchedulesResponse, Fault
     }))
 }
 
-/// Those of these schedules that there are, as this node knows them.
+/// Returns this node's views of those of the given schedules that exist.
 pub(super) async fn views_of(core: &Core, ids: &[ScheduleId]) -> Vec<v1::Schedule> {
-    // The change is made: that its view may not be the newest does not make it undone.
+    // The change has been made, so a possibly stale view must not fail the request.
     let _ = submit::catch_up(core).await;
     core.replica.read(|ledger| {
         let viewer = Viewer::of(core, ledger);
@@ -45,7 +45,7 @@ pub(super) async fn views_of(core: &Core, ids: &[ScheduleId]) -> Vec<v1::Schedul
     })
 }
 
-/// What it takes to show a schedule.
+/// The context for building schedule views.
 struct Viewer<'a> {
     ledger: &'a Ledger,
     ends: ChainEnds<'a>,
@@ -131,7 +131,8 @@ impl<'a> Viewer<'a> {
         }
     }
 
-    /// What a schedule waits for, how its last run failed, or why it removes nothing. Also whether it only waits, so that nobody has to do anything.
+    /// Describes what a schedule waits for, how its last run failed, or why it removes nothing.
+    /// Also returns whether it is only waiting, and needs no attention.
     fn state(
         &self,
         record: &ScheduleRecord,
@@ -152,7 +153,7 @@ impl<'a> Viewer<'a> {
             return (format!("waiting for job {job} to end"), true);
         }
         let state = match &record.last {
-            // What failed was the chain before.
+            // The failure concerned the previous chain.
             Some(_) if !record.paused && self.ends.is_past(record) => String::new(),
             Some(LastRun {
                 job,
@@ -175,7 +176,7 @@ impl<'a> Viewer<'a> {
         (state, false)
     }
 
-    /// What comes after a chain that has ended, and whether nothing is lost by waiting for it.
+    /// Describes what follows an ended chain, and returns whether waiting for it loses nothing.
     fn follows(&self, record: &ScheduleRecord) -> (String, bool) {
         let Some(full) = record.partner.and_then(|id| self.ledger.schedule(id)) else {
             return ("take a full backup".to_owned(), false);
@@ -202,7 +203,7 @@ fn shown(time: Option<Timestamp>) -> String {
     time.map(|time| time.to_string()).unwrap_or_default()
 }
 
-/// That the last run went on without something.
+/// Describes the problems of the last run, if it had any.
 fn last_problems(ledger: &Ledger, record: &ScheduleRecord) -> String {
     let last = record.last.as_ref().and_then(|last| last.job);
     let Some(job) = last.and_then(|job| ledger.job(job)) else {

@@ -1,4 +1,4 @@
-//! Backups.
+//! The submission of backups.
 
 use holdfast_collection::CollectionStore;
 use holdfast_format::AppendRequest;
@@ -19,10 +19,10 @@ use crate::core::Core;
 use crate::encryption::{OpenChain, new_chain, open_chain, read_ring};
 use crate::location::Collection;
 
-/// How many directories in a row are tried for a backup as of now, ten milliseconds apart: another backup may have just taken the
-/// first.
+/// The number of consecutive directories, ten milliseconds apart, that are tried for a backup as of
+/// now. Another backup may have just taken the first.
 const PLACES_TRIED: u32 = 20;
-/// A directory's name has this resolution.
+/// The time resolution of a directory's name.
 const PLACE_STEP: Millis = Millis(10);
 
 /// A parsed backup request.
@@ -38,7 +38,7 @@ pub(super) struct BackupRequest {
     pub(super) execution_locality: Locality,
     pub(super) job_options: JobOptions,
     keys: KeyRing,
-    /// Of a schedule: keys from before, one of which may open the chain instead.
+    /// A schedule's former keys, one of which may open the chain instead.
     former: Vec<KeyRing>,
 }
 
@@ -85,11 +85,13 @@ pub(super) fn read(
 /// A backup that was accepted.
 pub(crate) struct AcceptedBackup {
     pub(crate) response: v1::SubmitJobResponse,
-    /// Of an incremental that was not accepted before: which keys opened its chain. 0: those of the request; from 1 on: those from before.
+    /// For a newly accepted incremental, the keys that opened its chain. 0 means the request's
+    /// keys, and higher numbers the former keys.
     pub(crate) opened_by: Option<usize>,
 }
 
-/// Accepts a backup of a schedule. If its own keys do not open the chain of an incremental, those from before may.
+/// Accepts a scheduled backup. If its own keys do not open the chain of an incremental, the former
+/// keys are tried.
 pub(crate) async fn submit_scheduled(
     core: &Core,
     request: v1::SubmitBackupRequest,
@@ -112,7 +114,8 @@ pub(crate) async fn submit_scheduled(
         .replica
         .read(|ledger| identify(ledger, &parsed.source))?;
     check_capabilities(source.kind, &parsed)?;
-    // Before the chain is looked at: whatever is written to it from now on is noticed when the job is proposed.
+    // Take the time before reading the chain, so that any later write to it is detected when the
+    // job is proposed.
     let now = core.env.clock.now();
     let end = end_of(parsed.as_of, now)?;
     let layer = match &parsed.mode {
@@ -160,7 +163,7 @@ pub(crate) async fn submit_scheduled(
     })
 }
 
-/// The cluster, and a source of it.
+/// Returns the cluster's id and the record of a source.
 pub(super) fn identify(
     ledger: &Ledger,
     source: &SourceName,
@@ -220,7 +223,7 @@ pub(super) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
     }
 }
 
-/// Which hold keeps what the backup reads.
+/// Returns the hold that retains the history that the backup reads.
 fn hold_of(
     core: &Core,
     parsed: &BackupRequest,
@@ -241,7 +244,7 @@ fn hold_of(
     }
 }
 
-/// The hold that keeps the history with which a chain goes on.
+/// Returns the hold that retains the history needed to continue a chain.
 fn chain_hold(
     ledger: &Ledger,
     source: &SourceName,
@@ -284,7 +287,8 @@ fn chain_hold(
     .hint("take a full backup: it starts a new chain"))
 }
 
-/// Whether a layer is a full that was taken so that no incremental follows, though its source keeps a log. That is known for as long as its job is.
+/// Returns whether a layer is a full that was deliberately taken without a chain, although its
+/// source is log-based. This is known only while the ledger keeps its job.
 pub(crate) fn is_alone(ledger: &Ledger, layer: &LayerRecord) -> bool {
     let job = ledger.job(layer.job);
     job.is_some_and(|job| match job.spec().as_ref() {
@@ -293,7 +297,8 @@ pub(crate) fn is_alone(ledger: &Ledger, layer: &LayerRecord) -> bool {
     })
 }
 
-/// The backup that is being written to a chain. The chain goes on while its layers are merged.
+/// Returns the backup that is writing to a chain. Compactions do not count, because a chain can
+/// grow while its layers are merged.
 pub(crate) fn writer<'a>(
     ledger: &'a Ledger,
     collection: &str,
@@ -312,14 +317,15 @@ pub(crate) fn writer<'a>(
     })
 }
 
-/// The chain that an incremental continues where none can follow the latest full: the newest one for which the source keeps its log.
+/// Returns the chain to continue if no incremental can follow the latest full: the newest one for
+/// which the source retains its log.
 fn chain_before(
     ledger: &Ledger,
     source: &SourceName,
     collection: &str,
     latest: &str,
 ) -> Option<String> {
-    // Its hold becomes the chain's when the job has ended.
+    // The running job's hold becomes the chain's hold when the job ends.
     if writer(ledger, collection, latest).is_some() {
         return None;
     }
@@ -331,7 +337,7 @@ fn chain_before(
     (newest != latest).then(|| newest.clone())
 }
 
-/// The layer's end. The future cannot be backed up.
+/// Returns the layer's end. Refuses a time in the future.
 fn end_of(as_of: Option<AsOf>, now: Timestamp) -> Result<Hlc, Fault> {
     let end = match as_of {
         None => Hlc::at(now),
@@ -350,7 +356,7 @@ fn end_of(as_of: Option<AsOf>, now: Timestamp) -> Result<Hlc, Fault> {
     Ok(end)
 }
 
-/// Where a layer goes.
+/// The destination of a layer.
 struct LayerDestination {
     path: LayerPath,
     parent: Option<ParentLayer>,
@@ -358,11 +364,12 @@ struct LayerDestination {
     key: Option<ChainKey>,
     /// As [`AcceptedBackup::opened_by`].
     opened_by: Option<usize>,
-    /// What whoever asked is told of it.
+    /// A note for the requester.
     note: Option<String>,
 }
 
-/// A free directory for a full. As of now, a taken one is passed by; as of a given time the directory is given too.
+/// Finds a free directory for a full. A backup as of now skips a taken directory. An explicit as-of
+/// time fixes the directory.
 async fn find_place(
     core: &Core,
     parsed: &BackupRequest,
@@ -396,7 +403,7 @@ async fn find_place(
     .hint("try again in a moment"))
 }
 
-/// Whether nothing is in a layer's directory, nor about to be.
+/// Checks that a layer's directory is empty, and that no job is about to write to it.
 pub(super) async fn check_free(
     core: &Core,
     collection: &Collection,
@@ -420,7 +427,7 @@ pub(super) async fn check_free(
     }
     let store = match core.open_existing(collection).await {
         Ok(store) => store,
-        // The first backup makes the collection.
+        // The first backup creates the collection.
         Err(fault) if fault.code == ErrorCode::NotFound => return Ok(()),
         Err(fault) => return Err(fault),
     };
@@ -456,7 +463,7 @@ fn taken(collection: &Collection, path: &LayerPath, by: &str) -> Fault {
     .hint("choose another AS OF time; nothing in a collection is ever overwritten")
 }
 
-/// An incremental on a chain of the collection.
+/// Finds the destination of an incremental on a chain of the collection.
 async fn append(
     core: &Core,
     parsed: &BackupRequest,
@@ -505,7 +512,7 @@ async fn append(
     };
     let subdir = match core.bounded(&what, store.resolve_subdir(&subdir)).await {
         Err(fault) if fault.code == ErrorCode::NotFound => {
-            // Who removes it is more to the point.
+            // If the chain has expired, the error that names the expiry is more useful.
             let looking = store.check_not_expired(subdir.trim_matches('/'));
             core.bounded(&what, looking).await?;
             return Err(no_full(&subdir));
@@ -519,7 +526,8 @@ async fn append(
         other => other?,
     };
     let end = match chain.last() {
-        // A server's clock may be ahead of ours: the new layer is named after the last one all the same.
+        // A server's clock may be ahead of ours, but the new layer's name must still sort after the
+        // last one's.
         Some(last) if source.kind.is_logged() => {
             end.max(Hlc::at(last.manifest.end.wall.plus(PLACE_STEP)))
         }
@@ -551,7 +559,7 @@ async fn append(
     })
 }
 
-/// Opens a chain with the keys of a request, or else with the first that opens it of those from before.
+/// Opens a chain with a request's keys, or else with the first of the former keys that works.
 pub(super) async fn open_by_any(
     core: &Core,
     store: &CollectionStore,

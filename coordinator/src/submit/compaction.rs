@@ -1,4 +1,5 @@
-//! Compactions: which layers of a chain are merged, and by whom.
+//! The submission of compactions, which chooses the layers to merge and the members that merge
+//! them.
 
 use holdfast_format::{Chain, Compaction, Manifest};
 use holdfast_keys::KeyRing;
@@ -23,7 +24,7 @@ struct CompactionRequest {
     /// The directory of the full, or `LATEST`.
     subdir: String,
     keys: KeyRing,
-    /// Of a schedule: keys from before, one of which may open the chain instead.
+    /// A schedule's former keys, one of which may open the chain instead.
     former: Vec<KeyRing>,
     execution_locality: Locality,
 }
@@ -58,11 +59,12 @@ pub(super) async fn submit_compaction(
     }
     let choose = |chain: &Chain| chain.compact_all().map(Some);
     let submitted = submit(core, parsed, choose).await?;
-    // What was chosen was submitted, or there is an error.
+    // `choose` never returns `None`, so there is either a job or an error.
     submitted.ok_or_else(|| Fault::new(ErrorCode::Internal, "no layer was chosen"))
 }
 
-/// Accepts the compaction of a schedule's chain, if one is due: if at least so many of its newest layers are of a size.
+/// Accepts a compaction of a schedule's chain if one is due, that is, if at least `least` of its
+/// newest layers have a similar size.
 pub(crate) async fn submit_due_compaction(
     core: &Core,
     request: v1::SubmitBackupRequest,
@@ -77,7 +79,8 @@ pub(crate) async fn submit_due_compaction(
     submit(core, parsed, |chain| Ok(chain.compact_due(least))).await
 }
 
-/// What says how a source is read has no meaning here, and is not ignored.
+/// Refuses the fields that control how a source is read. They have no meaning for a compaction, and
+/// must not be silently ignored.
 fn check_fields(request: &v1::SubmitBackupRequest) -> Result<(), Fault> {
     let options = job_options(request.options.clone())?;
     let given = [
@@ -123,7 +126,8 @@ async fn submit(
         return Ok(None);
     };
     let (_, source) = core.replica.read(|ledger| identify(ledger, &last.source))?;
-    // In the order of the manifests: file lists number members by it. Who is not registered any more, the ledger does not accept.
+    // Keep the manifests' order, by which file lists number the members. The ledger refuses a
+    // member that is no longer registered.
     let members = last.members.iter().filter_map(|held| {
         let member = source
             .members
@@ -175,7 +179,7 @@ async fn submit(
     Ok(Some(response))
 }
 
-/// Whether the chain will lie where it does now.
+/// Checks that the given stores have the same localities as the chain.
 fn check_chain(last: &Manifest, collection: &Collection) -> Result<(), Fault> {
     if last.tiers != collection.location().tiers() {
         return Err(Fault::new(

@@ -1,4 +1,5 @@
-//! From a request to a job's specification: everything that can be checked without a worker is checked here, before there is a job.
+//! Turns a request into a job specification. Every check that needs no worker happens here, before
+//! the job exists.
 
 mod backup;
 mod compaction;
@@ -27,10 +28,11 @@ pub(crate) use sources::{lost_passwords, read_source, source_view};
 pub(crate) use target::{read_target, wire_target};
 pub(crate) use verify::submit_verify;
 
-/// Ids that are drawn for one submission before it is given up: two in a row that are taken mean a clock far in the past.
+/// The maximum number of ids tried for one submission. Two taken ids in a row mean that the clock
+/// is far in the past.
 const ID_ATTEMPTS: usize = 3;
 
-/// An idempotency key, if there is one.
+/// Parses an optional idempotency key.
 fn request_key(text: &str) -> Result<Option<RequestKey>, Fault> {
     if text.is_empty() {
         Ok(None)
@@ -39,7 +41,7 @@ fn request_key(text: &str) -> Result<Option<RequestKey>, Fault> {
     }
 }
 
-/// A client's own idempotency key: none of those that belong to runs of schedules.
+/// Parses a client's idempotency key. Refuses the keys that are reserved for scheduled runs.
 pub(crate) fn own_key(text: &str) -> Result<Option<RequestKey>, Fault> {
     let key = request_key(text)?;
     match key.as_ref().is_some_and(RequestKey::is_of_a_run) {
@@ -57,12 +59,12 @@ fn execution_locality(text: &str) -> Result<Locality, Fault> {
         .map_err(|error| Fault::new(ErrorCode::InvalidArgument, error.to_string()))
 }
 
-/// The options that jobs of all kinds of sources have in common, as far as this kind knows them.
+/// Parses the job options that all kinds of sources have in common.
 pub(crate) fn job_options(wire: Option<v1::JobOptions>) -> Result<JobOptions, Fault> {
     wire.unwrap_or_default().read()
 }
 
-/// Refuses options that a source does not know.
+/// Refuses options that a source does not support.
 pub(crate) fn check_options_of(
     ledger: &Ledger,
     source: &SourceName,
@@ -72,7 +74,7 @@ pub(crate) fn check_options_of(
     options.check(JobKind::Backup, source.kind)
 }
 
-/// The job that this request key made before.
+/// Returns the job that this request key has already created.
 pub(crate) fn earlier_job(core: &Core, key: Option<&RequestKey>) -> Option<v1::SubmitJobResponse> {
     core.replica.read(|ledger| {
         let job = ledger.job_of_request(key?)?;
@@ -88,7 +90,7 @@ pub(crate) fn earlier_job(core: &Core, key: Option<&RequestKey>) -> Option<v1::S
     })
 }
 
-/// Whether this request key made a job before.
+/// Returns whether this request key has already created a job.
 pub(crate) async fn is_repeated(core: &Core, key: &str) -> Result<bool, Fault> {
     let Some(key) = request_key(key)? else {
         return Ok(false);
@@ -97,7 +99,8 @@ pub(crate) async fn is_repeated(core: &Core, key: &str) -> Result<bool, Fault> {
     Ok(earlier_job(core, Some(&key)).is_some())
 }
 
-/// Brings this node's state up to date, so that a source or a job that was acknowledged to anybody before is seen.
+/// Brings this node's state up to date, so that it includes every source or job that was
+/// acknowledged to any client.
 pub(crate) async fn catch_up(core: &Core) -> Result<(), Fault> {
     core.replica.linearizable().await
 }

@@ -1,4 +1,4 @@
-//! Restores.
+//! The submission of restores.
 
 mod free_names;
 mod members;
@@ -39,9 +39,10 @@ struct RestoreRequest {
     as_of: Option<AsOf>,
     into_source: Option<SourceName>,
     names: NewNames,
-    /// For tables whose names are taken: how many seconds the clock is ahead of UTC that their new names tell the time by. `None`: such a restore is refused.
+    /// The UTC offset in seconds for the time in the new names of tables whose names are taken.
+    /// `None` refuses such a restore.
     name_clock: Option<i32>,
-    /// Whether the last state that has the target is meant, if the newest has not.
+    /// Whether to restore the last state that contains the target, if the newest state does not.
     last_state: bool,
     options: RestoreOptions,
     job_options: JobOptions,
@@ -102,7 +103,7 @@ fn read(
     Ok(parsed)
 }
 
-/// The options that go with others only.
+/// Checks the options that are valid only in certain combinations.
 fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
     let options = &parsed.options;
     let is_of_tables = matches!(parsed.target, Target::Tables(_));
@@ -134,7 +135,7 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
     }
 }
 
-/// The options that only some kinds of sources know.
+/// Checks the options that only some kinds of sources support.
 fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
     if parsed.options.schema_only && !kind.descriptor().has_definitions {
         return Err(Fault::new(
@@ -177,7 +178,8 @@ pub(crate) async fn submit_restore(
     Ok(v1::SubmitJobResponse { notes, ..submitted })
 }
 
-/// The restore that a request asks for, without one being begun, and what whoever asked should know of it.
+/// Resolves a request to a restore specification without starting a job. Also returns the notes for
+/// the requester.
 pub(crate) async fn restore_spec(
     core: &Core,
     request: v1::SubmitRestoreRequest,
@@ -188,7 +190,8 @@ pub(crate) async fn restore_spec(
     resolve(core, &parsed, core.env.clock.now()).await
 }
 
-/// The restore of all that a chain holds, which nobody asks for: it says what is to be read, and of whom.
+/// Builds the specification of a restore of a whole chain. It is never submitted, and only defines
+/// what to read and through which members.
 pub(crate) async fn whole_chain_spec(
     core: &Core,
     request: v1::ShowBackupRequest,
@@ -211,7 +214,7 @@ pub(crate) async fn whole_chain_spec(
     resolve_in(core, &parsed, &found.chain, plan, found.encryption)
 }
 
-/// The restore, and what whoever asked for it should know of it.
+/// Resolves a parsed request to a specification and the notes for the requester.
 async fn resolve(
     core: &Core,
     parsed: &RestoreRequest,
@@ -252,7 +255,7 @@ fn resolve_in(
     })
 }
 
-/// What is restored, as of when.
+/// Determines what is restored, and as of when.
 fn plan(
     found: &RestoreChain,
     parsed: &RestoreRequest,
@@ -277,7 +280,7 @@ fn plan(
     chain.resolve_restore(&parsed.target, as_of)
 }
 
-/// The layer that the restored instant lies in: it says which members there were.
+/// Returns the layer that contains the restored instant. It records which members existed then.
 fn newest_layer<'a>(chain: &'a Chain, plan: &RestorePlan) -> Result<&'a Manifest, Fault> {
     plan.layers
         .last()
@@ -330,7 +333,7 @@ fn spec_of(
     })
 }
 
-/// The target with wildcards replaced by what they stand for at the restored instant.
+/// Expands the wildcards of a target as of the restored instant.
 fn resolved_target(target: &Target, plan: &RestorePlan) -> Target {
     match target {
         Target::Source | Target::Databases(_) => target.clone(),

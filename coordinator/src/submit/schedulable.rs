@@ -1,4 +1,4 @@
-//! What of a backup can be checked before it is submitted again and again.
+//! The checks of a backup that can be made before a schedule submits it repeatedly.
 
 use holdfast_proto::v1;
 use holdfast_types::{BackupTemplate, ErrorCode, Fault};
@@ -8,11 +8,13 @@ use crate::core::Core;
 use crate::encryption::for_schedule;
 use crate::location::Collection;
 
-/// Reads what a schedule backs up from the request that it would submit, and checks that such a backup could be submitted now: that there is
-/// the source, that it can be backed up like that, that the store answers, and that its keys are such that a chain can be encrypted with them.
+/// Builds a schedule's template from the request that it would submit, and checks that such a
+/// backup could be submitted now. The source must exist and support the backup, the store must
+/// respond, and the keys must be able to encrypt a chain.
 ///
 /// # Errors
-/// What the backup would be refused with; `AlreadyExists` for a collection that has a backup, unless that is to be ignored.
+/// Any error that would refuse the backup. `AlreadyExists` for a collection that has a backup,
+/// unless `ignores_existing` is set.
 pub(crate) async fn read_template(
     core: &Core,
     mut request: v1::SubmitBackupRequest,
@@ -41,7 +43,7 @@ pub(crate) async fn read_template(
     })
 }
 
-/// A collection without backups; the first one makes the collection.
+/// Checks that a collection has no backups. It need not exist, because the first backup creates it.
 async fn check_empty(core: &Core, collection: &Collection) -> Result<(), Fault> {
     let store = match core.open_existing(collection).await {
         Err(fault) if fault.code == ErrorCode::NotFound => return Ok(()),

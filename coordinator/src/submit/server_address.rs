@@ -1,16 +1,18 @@
-//! The address of a PostgreSQL server, as far as a coordinator looks: workers are who connect, and read all of it.
+//! Parses the parts of a PostgreSQL address that a coordinator needs. Only workers connect, and
+//! they parse the whole address.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
-/// The longest one: certificates may be in it.
+/// The maximum length in bytes. An address may contain certificates.
 const MAX_LENGTH: usize = 16 * 1024;
-/// PostgreSQL's port.
+/// PostgreSQL's default port.
 const DEFAULT_PORT: u16 = 5432;
-/// What would put a secret where it is shown.
+/// Settings that would expose a secret, because addresses are shown to users.
 const SECRETS: [&str; 3] = ["password", "passfile", "sslpassword"];
 
-/// Where a connection string leads: a password that was given for one is good for another that leads there too.
+/// The server and role of a connection string. A password stays valid for any string with the same
+/// server and role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ServerAddress {
     host: String,
@@ -18,7 +20,7 @@ pub(super) struct ServerAddress {
     role: String,
 }
 
-/// Errors never repeat the string: somebody may have written a password into it.
+/// Builds an error that never quotes the string, which may contain a password.
 fn invalid(why: &str) -> Fault {
     Fault::new(
         ErrorCode::InvalidArgument,
@@ -28,10 +30,11 @@ fn invalid(why: &str) -> Fault {
 }
 
 impl ServerAddress {
-    /// Reads `postgres://role@host:port/database?name=value&…`.
+    /// Parses `postgres://role@host:port/database?name=value&…`.
     ///
     /// # Errors
-    /// `InvalidArgument` if it is none, names no role, no host or several, or holds a password.
+    /// `InvalidArgument` if the text is malformed, has no role, does not have exactly one host, or
+    /// contains a password.
     pub(super) fn read(text: &str) -> Result<Self, Fault> {
         if text.len() > MAX_LENGTH {
             return Err(invalid("is too long"));
@@ -109,7 +112,7 @@ fn settings(rest: &str) -> Result<BTreeMap<String, String>, Fault> {
             return Err(invalid("holds a private key")
                 .hint("name a file in sslkey that every worker of the member has"));
         }
-        // A password is one wherever it stands, even if something later would count in its place.
+        // Keep the first secret, so that it is detected even if a later setting overrides it.
         let is_first = |earlier: &String| SECRETS.contains(&name.as_str()) && !earlier.is_empty();
         if !settings.get(&name).is_some_and(is_first) {
             settings.insert(name, value);

@@ -1,4 +1,4 @@
-//! Sources, as they are registered.
+//! Validation of source registrations.
 
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
@@ -10,23 +10,24 @@ use std::ops::RangeInclusive;
 
 use super::server_address::ServerAddress;
 
-/// Members that one source may have.
+/// The maximum number of members in a source.
 const MAX_MEMBERS: usize = 4096;
-/// The longest `host:port`.
+/// The maximum length of a `host:port`.
 const MAX_ADDRESS: usize = 512;
-/// Streams that a worker may have at most on a member.
+/// The maximum number of streams per worker and member.
 const MAX_STREAMS: u64 = 64;
-/// The least rate, in bytes a second: with less no backup ends.
+/// The minimum rate limit, in bytes per second. A slower backup would never finish.
 const MIN_RATE: u64 = 64 << 10;
-/// The least that a hold must be allowed to keep: less than some segments of log would be given up at once.
+/// The minimum WAL budget, in bytes. A hold with less than a few segments would be dropped at once.
 const MIN_WAL_BUDGET: u64 = 64 << 20;
-/// The longest password.
+/// The maximum length of a password, in bytes.
 const MAX_PASSWORD: usize = 1024;
 
-/// Reads a registration, or an update of `before`. Passwords are sealed here, before anything is proposed.
+/// Parses a registration, or an update of `before`. Encrypts the passwords before anything is
+/// proposed.
 ///
 /// # Errors
-/// `InvalidArgument`, which never repeats a password, nor an address that may hold one.
+/// `InvalidArgument`. It never quotes a password, or an address that may contain one.
 pub(crate) fn read_source(
     request: v1::RegisterSourceRequest,
     before: Option<&SourceRecord>,
@@ -99,7 +100,7 @@ fn read_member(
     })
 }
 
-/// What backups may take of a member: as given, or as it was.
+/// Returns a member's backup limits. Limits that are not given keep their previous values.
 fn limits(
     wire: &v1::Member,
     kind: SourceKind,
@@ -135,7 +136,7 @@ fn limits(
     })
 }
 
-/// One limit: as given, or as it was; 0 takes it away.
+/// Returns the given limit, or the previous one if none is given. 0 removes the limit.
 fn limit(
     what: &str,
     given: Option<u64>,
@@ -166,7 +167,7 @@ fn check_host_and_port(name: &MemberName, address: &str) -> Result<(), Fault> {
         .filter(|(host, _)| !host.is_empty())
         .and_then(|(_, port)| port.parse::<u16>().ok())
         .filter(|port| *port > 0);
-    // What is a connection string may hold a password.
+    // A connection string may contain a password.
     let is_string = address.contains("://");
     if port.is_some() && address.len() <= MAX_ADDRESS && !is_string {
         return Ok(());
@@ -192,7 +193,8 @@ fn check_no_password(wire: &v1::Member, kind: SourceKind) -> Result<(), Fault> {
     .hint("leave it out, or register a source of kind postgres"))
 }
 
-/// The password of a member: the one that is given, or, where the address still leads to the same server and role, the one that it had.
+/// Returns the member's encrypted password. If none is given, keeps the previous one as long as the
+/// address has the same server and role.
 fn secret(
     wire: &v1::Member,
     place: &ServerAddress,
@@ -228,7 +230,7 @@ fn secret(
     Ok(Some(key.seal_secret(&wire.address, &opened)))
 }
 
-/// A source as clients see it.
+/// Converts a source to its API form.
 pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
     v1::Source {
         name: source.name.to_string(),
@@ -253,7 +255,7 @@ pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
     }
 }
 
-/// What to tell of members that had a password and have none now, although nobody asked for it to be cleared.
+/// Returns a note for each member that lost its password although the request did not clear it.
 pub(crate) fn lost_passwords(
     before: &SourceRecord,
     keeping: &[String],
@@ -527,7 +529,7 @@ mod tests {
         );
         assert_eq!(notes(&[], &source_view(&moved)).len(), 0, "it was cleared");
         assert_eq!(notes(&kept, &source_view(&before)).len(), 0);
-        // What is as it was is the same, so that nothing is proposed twice.
+        // An unchanged registration gives an equal record, so nothing is proposed twice.
         let again = read("postgres", vec![member("a", address)], Some(&before));
         assert_eq!(again, Ok(before));
     }

@@ -1,15 +1,15 @@
-//! What a request wants covered.
+//! The target of a request: the databases or tables that it covers.
 
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, Fault, TableName, Target};
 use std::collections::BTreeSet;
 
-/// Databases or tables that one request may name.
+/// The maximum number of databases or tables in a request.
 const MAX_NAMES: usize = 10_000;
-/// The longest name of a database or table.
+/// The maximum length of a database or table name, in bytes.
 const MAX_NAME_LENGTH: usize = 256;
 
-/// Reads a target: names sorted, each once.
+/// Parses a target, and sorts and deduplicates its names.
 pub(crate) fn read_target(wire: Option<v1::Target>) -> Result<Target, Fault> {
     let v1::Target { databases, tables } = wire.unwrap_or_default();
     let invalid = |text: String| Fault::new(ErrorCode::InvalidArgument, text);
@@ -43,7 +43,7 @@ pub(crate) fn read_target(wire: Option<v1::Target>) -> Result<Target, Fault> {
     }
 }
 
-/// A target as it was asked for.
+/// Converts a target to its API form.
 pub(crate) fn wire_target(target: &Target) -> v1::Target {
     let (databases, tables) = match target {
         Target::Source => (Vec::new(), Vec::new()),

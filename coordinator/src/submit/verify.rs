@@ -1,4 +1,4 @@
-//! Verifications.
+//! Submission of verification jobs.
 
 use holdfast_format::{Chain, Layer};
 use holdfast_proto::v1;
@@ -9,7 +9,7 @@ use crate::core::Core;
 use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;
 
-/// Accepts a verification.
+/// Validates and submits a verification.
 pub(crate) async fn submit_verify(
     core: &Core,
     request: v1::SubmitVerifyRequest,
@@ -38,7 +38,7 @@ pub(crate) async fn submit_verify(
     let chain = core.bounded(&what, open.store.load_chain(&subdir)).await?;
     let layers = match layer_end {
         None => {
-            // A layer that stands on nothing is damage, and damage is what a verification is asked for.
+            // A layer without a base is damage, which a verification must report.
             chain.check_contiguous()?;
             chain.all_layers().collect()
         }
@@ -61,7 +61,8 @@ pub(crate) async fn submit_verify(
     propose(core, spec, key, now).await
 }
 
-/// The layers that end at a time, or at the position that the time names: what was backed up, and what was merged up to there.
+/// Returns the layers, original and compacted, that end at the given time or at the position that
+/// it denotes.
 fn layers_that_end(
     chain: &Chain,
     end: AsOf,

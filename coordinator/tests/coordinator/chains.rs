@@ -1,4 +1,4 @@
-//! Chains of backups of a log, and what else keeps it.
+//! Backup chains of log-based sources, and other holders of the log.
 
 use crate::logged::{full, incremental, refusal, run, start};
 use crate::scene::{play, until};
@@ -26,7 +26,7 @@ fn a_full_that_starts_no_chain_does_not_end_the_one_before() {
         );
         scene.job_in(submitted.job, "succeeded").await;
 
-        // It is not gone on with itself, and the reason is named.
+        // The standalone full cannot be extended, and the error gives the reason.
         let request = v1::SubmitBackupRequest {
             layer: Some(Layer::AppendTo(alone.path)),
             ..incremental()

@@ -1,4 +1,5 @@
-//! A coordinator's wall clock jumps: nobody loses a lease, jobs go on, and what depends on the time is refused with a reason.
+//! Jumps of a coordinator's wall clock. No lease is lost, jobs continue, and time-dependent
+//! requests are refused with a reason.
 
 use crate::scene::{Scene, WorkerBehaviour, config, full, incremental, play, source};
 use holdfast_client::ControlApi;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 const HOUR: i64 = 3_600_000_000;
 
-/// The machine's clocks; the wall clock is wrong by some microseconds.
+/// The system clock, with an adjustable wall clock offset in microseconds.
 #[derive(Debug)]
 struct Jumping {
     clock: Arc<dyn Clock>,
@@ -32,7 +33,7 @@ impl Clock for Jumping {
     }
 }
 
-/// A scene whose coordinator has a clock that jumps.
+/// Starts a scene whose coordinator has an adjustable clock.
 async fn start() -> (Scene, Arc<Jumping>) {
     let real = crate::scene::node_env();
     let clock = Arc::new(Jumping {
@@ -77,7 +78,7 @@ fn a_jump_of_the_wall_clock_ends_no_lease_and_no_job() {
             .await;
         let job = scene.submit(full()).await;
         let leased = || async { scene.job(job).await.tasks_leased == 2 };
-        // The coordinator knows of a lease before its worker does.
+        // The coordinator records a lease before the worker receives it.
         let held = crate::scene::until("both spans are with their worker", || async {
             let held = idle.held();
             (leased().await && held.len() == 2).then_some(held)
@@ -90,7 +91,7 @@ fn a_jump_of_the_wall_clock_ends_no_lease_and_no_job() {
             assert!(leased().await, "leases are lost by a jump to {wrong_by}");
             assert_eq!(idle.held(), held);
         }
-        // A lost worker is noticed all the same, what it held is tried again, and the job succeeds.
+        // A lost worker is still detected, its tasks are retried, and the job succeeds.
         drop(idle);
         let _diligent = scene
             .worker("w", "region=eu", WorkerBehaviour::Diligent(2))
@@ -98,7 +99,8 @@ fn a_jump_of_the_wall_clock_ends_no_lease_and_no_job() {
         let done = scene.job_in(job, "succeeded").await;
         assert_eq!(done.fraction_completed, 1.0);
 
-        // An hour behind the last layer: refused, with the clock named.
+        // The clock is an hour behind the last layer. The request is refused, and the error
+        // mentions the clock.
         clock.wrong_by.store(-2 * HOUR, Ordering::Relaxed);
         let fault = scene
             .api
@@ -113,7 +115,7 @@ fn a_jump_of_the_wall_clock_ends_no_lease_and_no_job() {
         let hint = fault.hint.as_deref().unwrap_or_default();
         assert!(hint.contains("clock"), "{hint}");
 
-        // What was given relatively follows this clock; the future is its future.
+        // Relative times, and the check for future times, use this clock.
         clock.wrong_by.store(0, Ordering::Relaxed);
         let ahead = scene.env.clock.now().as_micros() + HOUR as u64;
         let request = v1::SubmitBackupRequest {

@@ -1,4 +1,5 @@
-//! Compactions, with workers that only speak the protocol: what is merged, for whom, and what is refused.
+//! Compaction with fake workers: which layers are merged, who uses them, and which requests are
+//! refused.
 
 use crate::scene::{Scene, WorkerBehaviour, full, incremental, play, until};
 use holdfast_client::ControlApi;

@@ -1,4 +1,4 @@
-//! Chains that expire: what goes and what stays, across a change of leader, and against jobs that need them.
+//! Expiry: which chains are removed, including across a change of leader and while jobs need them.
 
 use crate::scene::{Scene, WorkerBehaviour, full, incremental, play, until};
 use holdfast_client::ControlApi;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 const EU: &str = "region=eu";
 
-/// What happens to deletes.
+/// The fault to inject into deletes.
 #[derive(Debug, Default)]
 struct Deletes(Mutex<Option<StoreFault>>);
 
@@ -31,7 +31,8 @@ impl FaultPlan for Deletes {
     }
 }
 
-/// A cluster, what happens to deletes in its collection, and the chains there: one with an incremental, and a full.
+/// Returns a cluster, the fault plan for its deletes, and two chains: one with an incremental, and
+/// one with only a full.
 async fn with_chains() -> (Scene, Arc<Deletes>, [String; 2]) {
     let plan = Arc::new(Deletes::default());
     let stores = FaultyStores::wrap(
@@ -46,7 +47,7 @@ async fn with_chains() -> (Scene, Arc<Deletes>, [String; 2]) {
     scene.job_in(second, "succeeded").await;
     let third = scene.submit(full()).await;
     let third = scene.job_in(third, "succeeded").await.path;
-    // Nothing of them is left to be swept.
+    // Wait until these jobs have nothing left to sweep.
     until("the holds are released", || async {
         let status = scene.api.cluster_status().await.expect("a status");
         status.holds.is_empty().then_some(())
@@ -64,7 +65,7 @@ fn expiry() -> v1::ExpireBackupsRequest {
     }
 }
 
-/// An expiry that was begun. What a chain was needed for a moment ago may not be settled yet.
+/// Retries until an expiry starts. A chain may still count as in use just after its last job.
 async fn begun(scene: &Scene, request: &v1::ExpireBackupsRequest) -> v1::ExpireBackupsResponse {
     until("an expiry is begun", || async {
         let answer = scene.api.expire_backups(request.clone()).await;
@@ -169,7 +170,7 @@ fn a_removal_goes_on_under_another_leader_and_nobody_begins_to_need_the_chain() 
         let fault = scene.api.submit_backup(append).await.expect_err("expired");
         assert!(fault.message.contains("has expired"), "{fault}");
         assert!(scene.api.submit_verify(verify(&old)).await.is_err());
-        // Neither is it over before it has ended with the chain.
+        // A cancelled expiry does not end until it has finished the current chain.
         scene.control(job, "cancel").await;
         let scene = scene.restart().await;
         assert_eq!(scene.job(job).await.state, "cancel-requested");
@@ -210,7 +211,7 @@ fn what_a_store_does_not_let_go_is_noted_and_tried_again() {
 fn a_chain_that_is_read_stays() {
     play(async {
         let (scene, _, [old, _]) = with_chains().await;
-        // Nobody is there to do it.
+        // No worker is available to run this job.
         let reader = scene
             .api
             .submit_verify(verify(&old))
@@ -260,7 +261,7 @@ fn rules_that_say_nothing_or_too_much_are_refused() {
             .await
             .expect_err("no collection");
         assert_eq!(fault.code, ErrorCode::NotFound, "{fault}");
-        // What is younger stays, whatever may be counted.
+        // Younger chains stay, regardless of the count.
         let looked = scene
             .api
             .expire_backups(rule("1h", 1))
@@ -315,7 +316,7 @@ fn a_schedule_removes_what_it_no_longer_keeps_whoever_leads() {
         })
         .await;
         drop(worker);
-        // Whether or not the expiry was begun: it is, once.
+        // The expiry runs exactly once, whether or not it started before the restart.
         let scene = scene.restart().await;
         until("the oldest chain is gone", || async {
             let chains = listed(&scene).await;

@@ -1,4 +1,4 @@
-//! Jobs from end to end, with workers that only pretend.
+//! End-to-end tests of jobs, with fake workers.
 
 use crate::scene::{FakeWorker, Scene, WorkerBehaviour, full, incremental, play, until};
 use futures::StreamExt;
@@ -64,7 +64,7 @@ fn a_backup_runs_to_its_manifest_and_leaves_nothing_else() {
         let backups = &chains[0].backups;
         assert_eq!(backups.len(), 2);
         assert_eq!(backups[1].end, chains[0].end);
-        // As it was after the first of them.
+        // Show the chain as of its first backup.
         let first = v1::ShowBackupRequest {
             collection: "memory://vault".into(),
             subdir: backups[0].id.clone(),
@@ -74,7 +74,7 @@ fn a_backup_runs_to_its_manifest_and_leaves_nothing_else() {
         assert_eq!(shown.layers.len(), 1);
         assert_eq!(shown.restorable, [backups[0].end.as_str()]);
 
-        // A verification of the chain needs any worker.
+        // Any worker can verify the chain.
         let verify = scene
             .api
             .submit_verify(v1::SubmitVerifyRequest {
@@ -135,7 +135,8 @@ fn paused_is_shown_only_when_the_last_lease_is_gone() {
             "{:?}",
             asked.waiting
         );
-        // Two let go, one does not: it is waited for until the worker is silent for longer than its lease.
+        // Release two leases. The job waits for the third until the worker has been silent for
+        // longer than the lease.
         let held = deaf.held();
         for lease in &held[..2] {
             deaf.report(*lease, holdfast_proto::LeaseReportBody::Released)
@@ -150,7 +151,7 @@ fn paused_is_shown_only_when_the_last_lease_is_gone() {
         scene.job_in(job, "paused").await;
         assert!(scene.control(job, "pause").await.no_op);
 
-        // What comes under the ended lease is refused.
+        // Reports under the ended lease are refused.
         let stale = held[2];
         let grant = deaf.seen.borrow().held[&stale].clone();
         drop(deaf);
@@ -179,7 +180,7 @@ fn a_cancelled_backup_is_swept() {
             (idle.held().len() == 3).then_some(())
         })
         .await;
-        // One object is there, and nobody will ever name it.
+        // Write an object that no manifest will refer to.
         let (_, grant) = idle
             .seen
             .borrow()
@@ -202,7 +203,7 @@ fn a_cancelled_backup_is_swept() {
             claim.is_none().then_some(())
         })
         .await;
-        // The place can be used again: nothing is left of the job.
+        // The job left nothing behind, so its directory can be reused.
         let again = scene
             .api
             .submit_backup(v1::SubmitBackupRequest {
@@ -385,7 +386,7 @@ async fn restores_that_cannot_be(scene: &Scene) {
         let fault = scene.api.submit_restore(request).await.expect_err(text);
         assert!(fault.message.contains(text), "{fault}");
     }
-    // A source whose members are elsewhere and named otherwise has no counterpart.
+    // Members with other names and other localities match no member of the backup.
     let mut other = crate::scene::source("other", &["region=ap"]);
     other.members[0].name = "x1".into();
     scene.api.register_source(other).await.expect("registered");

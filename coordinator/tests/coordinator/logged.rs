@@ -1,4 +1,4 @@
-//! Jobs of sources whose history is a log, with workers that only pretend.
+//! Jobs of log-based sources, with fake workers.
 
 use crate::scene::{AHEAD, BARE, FakeWorker, LOOSE, Scene, WorkerBehaviour, give_up, play, until};
 use holdfast_client::ControlApi;
@@ -56,7 +56,8 @@ fn target(databases: &[&str], tables: &[&str]) -> Option<v1::Target> {
     })
 }
 
-/// A coordinator with source `pg`, whose members are `s1` in eu and, of two, `s2` in us; and a worker for each.
+/// Starts a coordinator with source `pg`, and one worker per member. The members are `s1` in eu
+/// and, if there are two, `s2` in us.
 pub(crate) async fn start(members: usize) -> (Scene, Vec<FakeWorker>) {
     let scene = Scene::start(&[EU]).await;
     let all = [("s1", EU), ("s2", US)];
@@ -130,7 +131,7 @@ fn a_chain_ends_where_its_servers_are_and_keeps_their_log() {
             .map(|table| (table.table.as_str(), table.rows))
             .collect();
         assert_eq!(tables, [("", 1), ("public.accounts", 1)]);
-        // The chain keeps its hold, and the server is told what may go.
+        // The chain keeps its hold, which is advanced on the server.
         until("the hold is moved", || async {
             (workers[0].seen.borrow().holds_advanced == 1).then_some(())
         })
@@ -157,7 +158,7 @@ fn a_chain_ends_where_its_servers_are_and_keeps_their_log() {
     });
 }
 
-/// Restores of the chain that ends at `newest`, with a history since `end`.
+/// Tests restores of the chain that ends at `newest` and has history since `end`.
 async fn restores(scene: &Scene, worker: &FakeWorker, end: &str, newest: &str) {
     let told = || match worker.seen.borrow().specs.last() {
         Some(JobSpec::Restore(spec)) => spec.clone(),
@@ -310,12 +311,13 @@ fn servers_end_one_after_another_and_only_their_common_history_is_restored() {
         run(&scene, incremental()).await;
         let chain = shown(&scene).await;
         let (first, last) = (&chain.layers[0].end, &chain.layers[1].end);
-        // Both settle at their own moment: the window ends with the first of them, the layer with the last.
+        // The members settle at different times. The window ends with the first, the layer with the
+        // last.
         assert_eq!(chain.restorable.len(), 3, "{:?}", chain.restorable);
         assert_eq!(&chain.restorable[0], first);
         assert!(chain.restorable[1].starts_with(&format!("({first}, ")));
         assert_eq!(&chain.restorable[2], last);
-        // One of them goes onto another server.
+        // Restore one member onto another server.
         let spare = servers("spare", &[("x", "region=ap")]);
         scene.api.register_source(spare).await.expect("registered");
         let worker = scene
@@ -364,7 +366,7 @@ fn what_a_log_cannot_do_is_refused() {
         )
         .await;
         assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
-        // A full that starts no chain cannot be gone on with.
+        // A full that starts no chain cannot be extended.
         run(
             &scene,
             v1::SubmitBackupRequest {
@@ -384,7 +386,7 @@ fn what_a_log_cannot_do_is_refused() {
             "{fault}"
         );
 
-        // Another one does, until somebody gives it up.
+        // A normal full can be extended until its hold is dropped.
         run(&scene, full()).await;
         run(&scene, incremental()).await;
         let status = scene.api.cluster_status().await.expect("a status");
@@ -440,7 +442,7 @@ fn a_chain_takes_one_incremental_at_a_time() {
         drop(workers);
         let _idle = scene.worker("w-idle", EU, WorkerBehaviour::Idle(1)).await;
         let job = scene.submit(incremental()).await;
-        // In the same hundredth of a second it would be refused for its directory.
+        // Within the same hundredth of a second, it would be refused for using the same directory.
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         let fault = refusal(&scene, incremental()).await;
         assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
@@ -448,7 +450,7 @@ fn a_chain_takes_one_incremental_at_a_time() {
             fault.message.contains(&format!("job {job} is writing")),
             "{fault}"
         );
-        // Cancelled, it leaves the chain as it was.
+        // The cancelled job leaves the chain unchanged.
         scene.control(job, "cancel").await;
         scene.job_in(job, "canceled").await;
         let status = scene.api.cluster_status().await.expect("a status");
@@ -462,7 +464,7 @@ fn a_chain_takes_one_incremental_at_a_time() {
     });
 }
 
-/// A source of servers in one place, with a worker near them.
+/// Starts a source whose servers share one locality, and a worker there.
 async fn fleet(members: &[&str]) -> (Scene, FakeWorker) {
     let scene = Scene::start(&[EU]).await;
     let members: Vec<_> = members.iter().map(|name| (*name, EU)).collect();

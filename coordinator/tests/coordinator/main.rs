@@ -1,4 +1,4 @@
-//! Coordinators in one process, with workers that only speak the protocol.
+//! Tests of in-process coordinators, with fake workers.
 
 mod access;
 mod chains;

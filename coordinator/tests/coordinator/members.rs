@@ -1,4 +1,4 @@
-//! What members say of themselves, and what they keep: checks and holds.
+//! Checks of members, and their holds.
 
 use crate::scene::{
     FakeWorker, Scene, TestHost, Trio, WorkerBehaviour, full, give_up, incremental, play, source,
@@ -71,7 +71,7 @@ fn a_misspelt_name_makes_no_job() {
             }),
             ..full()
         };
-        // While not every member can be asked, the job has to look.
+        // While a member is unreachable, the check is left to the job.
         let eu = scene.worker("w-eu", EU, WorkerBehaviour::Idle(1)).await;
         let unseen = scene.api.submit_backup(of(&["nosuch0"], &[])).await;
         let unseen = unseen.expect("a job").job;
@@ -104,7 +104,7 @@ fn a_misspelt_name_makes_no_job() {
             .await
             .expect("a job");
 
-        // Nor a schedule; but what is there already stays what it was.
+        // A schedule is refused too, but an existing one is unchanged.
         let schedule = |label: &str, database: &str| v1::CreateScheduleRequest {
             label: label.into(),
             if_not_exists: true,
@@ -197,7 +197,7 @@ fn any_node_passes_the_question_on_to_the_leader() {
     });
 }
 
-/// A source whose history is a log.
+/// Registers a log-based source.
 pub(crate) async fn register_shop(scene: &Scene) {
     let mut shop = source("shop", &[EU]);
     shop.kind = "postgres".into();
@@ -235,7 +235,7 @@ fn holds_are_looked_after_while_nobody_reads_them() {
         );
         assert_eq!(standing.wal_budget_bytes, 100);
 
-        // Its member gives it up: so does the cluster.
+        // When the member gives up the hold, the cluster drops it too.
         worker.seen.borrow_mut().log_kept = 170;
         until("the hold is gone", || async {
             holds(&scene).await.is_empty().then_some(())
@@ -244,7 +244,7 @@ fn holds_are_looked_after_while_nobody_reads_them() {
         let refused = scene.api.submit_backup(of_shop(incremental())).await;
         assert_eq!(refused.expect_err("no chain").code, ErrorCode::ChainRule);
 
-        // One that a job needs stays in the books: the job has the last word.
+        // A hold that a job needs stays in the ledger, because the job decides its fate.
         drop(worker);
         let idle = scene.worker("w2", EU, WorkerBehaviour::Idle(1)).await;
         idle.seen.borrow_mut().log_kept = 170;

@@ -1,4 +1,4 @@
-//! Three coordinators: who answers what, and what happens when one goes.
+//! Three coordinators: which node answers a request, and what happens when one is lost.
 
 use crate::scene::{FakeWorker, TestHost, Trio, WorkerBehaviour, full, play, source, until};
 use futures::StreamExt;
@@ -27,7 +27,7 @@ fn any_node_answers_and_a_lost_leader_costs_a_job_nothing() {
         let leader = trio.leader().await;
         let follower = trio.follower().await;
 
-        // A worker that comes to the wrong node is told the right one.
+        // A worker that connects to a follower is redirected to the leader.
         let answer = FakeWorker::first_answer(
             &TestHost::of(&trio, follower),
             v1::Hello {
@@ -100,7 +100,7 @@ fn any_node_answers_and_a_lost_leader_costs_a_job_nothing() {
             (job.tasks_done == 3).then_some(())
         })
         .await;
-        // The one that it went on with is done too.
+        // The task that the worker resumed completes too.
         let lease = held[0];
         let regranted: Vec<_> = back.seen.borrow().grants.clone();
         assert_eq!(regranted, held[1..]);
@@ -227,7 +227,8 @@ fn a_client_s_garbage_is_refused_and_nobody_else_notices() {
     });
 }
 
-/// What tells it to the ledger is new to it: the leader hears within seconds that all three read that, and the next failure is told.
+/// The outage command is new. Within seconds the leader learns that all three nodes support it, and
+/// it then records the next failure.
 #[test]
 fn a_cluster_of_three_says_for_whom_a_job_waits() {
     play(async {

@@ -1,4 +1,4 @@
-//! Passwords of members: sealed on disk, and shown to nobody.
+//! Member passwords are encrypted on disk and never shown.
 
 use crate::logged::{CANARY, full, run, servers, start};
 use crate::scene::play;
@@ -7,7 +7,7 @@ use holdfast_proto::v1;
 use holdfast_types::ErrorCode;
 use std::path::Path;
 
-/// Whether a file under a directory holds the canary.
+/// Returns whether any file under the directory contains the canary.
 #[expect(
     clippy::disallowed_methods,
     reason = "what is on the disk is looked for"

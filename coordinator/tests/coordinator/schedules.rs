@@ -1,4 +1,4 @@
-//! Schedules, with workers that only pretend: what follows a chain that has ended, and what lies between two chains.
+//! Schedules, with fake workers: what follows the end of a chain, and the time between two chains.
 
 use crate::members::{holds, register_shop};
 use crate::scene::{Scene, WorkerBehaviour, play, until};
@@ -10,9 +10,9 @@ const EU: &str = "region=eu";
 const VAULT: &str = "memory://vault";
 const DAY: u64 = 24 * 3_600_000;
 
-/// Makes a schedule of a source that runs by itself only now, and waits for its first full.
+/// Creates a schedule that runs now and is not due again during the test. Waits for its first full.
 async fn scheduled(scene: &Scene, source: &str, revision_history: bool) {
-    // A regular full that is due before the next incremental would be waited for.
+    // If a regular full were due before the next incremental, the schedule would wait for it.
     let later = scene.env.clock.now().plus(Millis(180 * DAY));
     let request = v1::CreateScheduleRequest {
         source: source.into(),
@@ -36,7 +36,7 @@ async fn went_on(scene: &Scene) {
     newest_has(scene, 2).await;
 }
 
-/// Waits until the newest chain has so many layers.
+/// Waits until the newest chain has the given number of layers.
 async fn newest_has(scene: &Scene, layers: u32) {
     until("an incremental is taken", || async {
         let mut chains = scene.chains(VAULT).await.into_iter();
@@ -46,7 +46,7 @@ async fn newest_has(scene: &Scene, layers: u32) {
     .await;
 }
 
-/// One half of the pair of schedules.
+/// Returns the schedule of the given backup type from the pair.
 async fn half(scene: &Scene, backup_type: &str) -> v1::Schedule {
     let all = scene.api.list_schedules().await.expect("listed").schedules;
     let found = all.into_iter().find(|it| it.backup_type == backup_type);
@@ -61,7 +61,7 @@ async fn run(scene: &Scene, backup_type: &str) {
     scene.api.control_schedule(request).await.expect("due");
 }
 
-/// Waits until the schedule goes on with the newest of so many chains.
+/// Waits until there are `count` chains and the schedule extends the newest.
 async fn renewed(scene: &Scene, count: usize) {
     until("another chain is gone on with", || async {
         let chains = scene.chains(VAULT).await.len();
@@ -109,7 +109,7 @@ fn a_full_follows_at_once_when_an_incremental_finds_no_log() {
         worker.seen.borrow_mut().emptied = Some(HoldId(hold.id));
         run(&scene, "INCREMENTAL").await;
         renewed(&scene, 2).await;
-        // And the next one goes on with it.
+        // The next incremental extends the new chain.
         run(&scene, "INCREMENTAL").await;
         newest_has(&scene, 2).await;
         scene.handle.shutdown().await;
@@ -159,7 +159,8 @@ fn only_one_extra_full_is_taken_at_once_until_an_incremental_follows() {
     });
 }
 
-/// With revision history the older chain gets one more incremental, which ends no earlier than the newer chain begins.
+/// With revision history the older chain gets one more incremental, which ends no earlier than the
+/// newer chain begins.
 async fn no_instant_is_lost(source: &str) {
     let scene = Scene::start(&[EU]).await;
     register_shop(&scene).await;

@@ -1,4 +1,4 @@
-//! Stores that fail and disks that are full.
+//! Failing stores and full disks.
 
 use crate::scene::{Scene, WorkerBehaviour, config, full, play, until};
 use holdfast_client::ControlApi;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Refuses to write manifests while it is told to.
+/// Fails manifest writes while the flag is set.
 #[derive(Debug, Default)]
 struct NoManifests(AtomicBool);
 
@@ -81,7 +81,8 @@ fn a_member_that_keeps_failing_is_named_with_its_error() {
         let since: Timestamp = since.parse().expect("a time");
         assert!(since.plus(Millis(1_000)) >= began, "{waiting}");
         assert!(error.contains("relation"), "{waiting}");
-        // It stays the time of the first failure, and is shown whether or not the task backs off.
+        // The job keeps showing the time of the first failure, whether or not the task is backing
+        // off.
         for _ in 0..20 {
             let seen = scene.job(job).await;
             assert_eq!(seen.waiting, [waiting.as_str()]);

@@ -1,4 +1,4 @@
-//! Users: made on any node, and checked against what holds now.
+//! Users can be created on any node, and are checked against the current state.
 
 use crate::scene::{Trio, play};
 use holdfast_client::{ControlApi, Credential, Logins};
@@ -14,7 +14,7 @@ fn put(name: &str, password: &str, alter: bool) -> v1::PutUserRequest {
     }
 }
 
-/// What every node says of a user; all say the same.
+/// Returns a user's credential, and asserts that all nodes agree on it.
 async fn credential(trio: &Trio, user: &str) -> Option<Credential> {
     let mut said = Vec::new();
     for node in trio.nodes.keys() {
@@ -43,7 +43,7 @@ fn every_node_checks_passwords_against_what_holds_now() {
         let ann = credential(&trio, "ann").await.expect("users");
         assert!(ann.exists);
 
-        // Who is not there looks like one who is, always the same.
+        // An unknown user gets a stable credential that resembles a real one.
         for nobody in ["bob", "Ann", "", "a\nb"] {
             let found = credential(&trio, nobody).await.expect("users");
             assert!(!found.exists, "{nobody:?}");

@@ -1,4 +1,4 @@
-//! How workers are taken on, lost, and found again.
+//! How workers join, are lost and rejoin.
 
 use crate::scene::{FakeWorker, Scene, WorkerBehaviour, full, play, until};
 use holdfast_client::ControlApi;
@@ -179,7 +179,7 @@ fn a_new_leader_does_not_ask_workers_to_drop_what_they_hold() {
         .await
         .expect("welcome back");
         assert!(back.welcome.dropped.is_empty());
-        // The lease that it did not know of any more is granted again, under the same epoch, and done.
+        // The lease that the worker forgot is granted again with the same epoch, and completes.
         until("the other one is granted again", || async {
             back.seen.borrow().grants.contains(&held[1]).then_some(())
         })
@@ -234,7 +234,7 @@ fn a_worker_cannot_report_for_a_lease_of_another() {
         let seen = scene.job(job).await;
         assert_eq!((seen.state.as_str(), seen.tasks_leased), ("running", 2));
         assert_eq!(seen.tasks_done, 0);
-        // The holder itself is heard.
+        // A report from the lease holder is accepted.
         holder.report(own, LeaseReportBody::Released).await;
         until("the task goes to another", || async {
             other.held().contains(&not_given).then_some(())

@@ -1,14 +1,17 @@
-//! A disk in memory that forgets unsynced writes when it crashes.
+//! An in-memory disk that loses unsynced writes when it crashes.
 //!
 //! # Model
-//! A disk outlives the processes that use it. [`MemoryDisk`] is one *mount* of it: clones share the mount. A crash
-//! ([`MemoryDisk::crash`]) ends every mount and every open file, as the kernel would: whatever a zombie still does with them fails.
+//! A disk outlives the processes that use it. [`MemoryDisk`] is one *mount* of it, and clones share
+//! the mount. A crash ([`MemoryDisk::crash`]) invalidates every mount and open file, so any later
+//! use of them fails.
 //!
-//! * Writes to a [`BlockFile`] are unsynced until [`BlockFile::sync`]. At a crash each unsynced write is, by the seed, kept, dropped, or torn:
-//!   kept in some of its 512-byte sectors only. Writes of one file are lost independently of each other, not from the end.
-//! * Names (making, renaming, removing files, [`Disk::write_atomically`]) are durable at once, as the contract of [`Disk`] says.
-//! * Files are sparse: only pages that were written count against the capacity, and a full disk answers
-//!   [`io::ErrorKind::StorageFull`] without changing anything.
+//! * Writes to a [`BlockFile`] are unsynced until [`BlockFile::sync`]. In a crash, the seed decides
+//!   whether each unsynced write is kept, dropped or torn. A torn write keeps only some of its
+//!   512-byte sectors. Writes to a file are lost independently, not just from the end.
+//! * Changes to names (create, rename, remove, [`Disk::write_atomically`]) are durable at once, as
+//!   [`Disk`] requires.
+//! * Files are sparse: only written pages count against the capacity. A full disk returns
+//!   [`io::ErrorKind::StorageFull`] and changes nothing.
 
 use holdfast_env::{BlockFile, Disk};
 use rand::rngs::StdRng;
@@ -18,17 +21,17 @@ use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bytes that are allocated together.
+/// The unit of allocation, in bytes.
 const PAGE_SIZE: u64 = 4096;
 
-/// Bytes that reach a disk as a whole or not at all.
+/// The unit of atomic writes, in bytes.
 const SECTOR_SIZE: u64 = 512;
 
-/// One mount of a disk in memory. See the module.
+/// One mount of an in-memory disk that loses unsynced writes when it crashes.
 #[derive(Clone)]
 pub struct MemoryDisk {
     state: Arc<Mutex<DiskState>>,
-    /// The life of the disk that this mount belongs to.
+    /// The disk's crash count when it was mounted.
     incarnation: u64,
 }
 
@@ -44,13 +47,13 @@ struct DiskState {
 
 /// A change that a crash may undo.
 enum UnsyncedChange {
-    /// Bytes written at an offset; `old` is what was there, as far as the file reached.
+    /// A write at an offset. `old` holds the previous bytes, up to the previous end of the file.
     Write {
         offset: u64,
         old: Vec<u8>,
         new: Vec<u8>,
     },
-    /// The length changed; `tail` is what a cut removed.
+    /// A change of length. `tail` holds the bytes that a truncation removed.
     Length { old: u64, new: u64, tail: Vec<u8> },
 }
 
@@ -93,13 +96,13 @@ impl fmt::Debug for MemoryDisk {
 }
 
 impl MemoryDisk {
-    /// An empty disk without a limit.
+    /// Creates an empty disk of unlimited capacity.
     #[must_use]
     pub fn new() -> Self {
         Self::with_capacity(u64::MAX)
     }
 
-    /// An empty disk that holds this many bytes, rounded down to pages.
+    /// Creates an empty disk with a capacity in bytes, rounded down to whole pages.
     #[must_use]
     pub fn with_capacity(bytes: u64) -> Self {
         Self {
@@ -114,7 +117,8 @@ impl MemoryDisk {
         }
     }
 
-    /// Cuts the power: loses a random part of the unsynced writes, ends every mount, and gives a fresh one.
+    /// Simulates a power failure: loses a random subset of the unsynced writes and invalidates
+    /// every mount. Returns a new mount.
     #[must_use = "the old mount no longer works"]
     pub fn crash(&self, seed: u64) -> Self {
         let mut state = lock(&self.state);
@@ -135,12 +139,12 @@ impl MemoryDisk {
         }
     }
 
-    /// Changes how many bytes the disk holds; what is there stays, even beyond it.
+    /// Sets the capacity in bytes. Existing data stays, even if it exceeds the capacity.
     pub fn set_capacity(&self, bytes: u64) {
         lock(&self.state).capacity = bytes / PAGE_SIZE;
     }
 
-    /// Bytes allocated to files.
+    /// Returns the bytes allocated to files.
     #[must_use]
     pub fn used(&self) -> u64 {
         lock(&self.state).used * PAGE_SIZE
@@ -164,7 +168,7 @@ impl MemoryDisk {
         Ok(())
     }
 
-    /// The platter, if this mount is still the current one.
+    /// Locks the disk's state. Fails if a crash has invalidated this mount.
     fn mounted(&self) -> io::Result<MutexGuard<'_, DiskState>> {
         let state = lock(&self.state);
         if state.incarnation == self.incarnation {
@@ -176,7 +180,7 @@ impl MemoryDisk {
 }
 
 impl DiskState {
-    /// Counts pages that are about to be allocated, or says that the disk is full.
+    /// Reserves pages. Fails if the disk is full.
     fn allocate(&mut self, pages: u64) -> io::Result<()> {
         if pages > 0 && self.used.saturating_add(pages) > self.capacity {
             return Err(io::Error::new(
@@ -218,7 +222,7 @@ impl File {
         Ok(())
     }
 
-    /// Pages that a write would allocate.
+    /// Returns the number of pages that a write would allocate.
     fn missing_pages(&self, offset: u64, length: usize) -> u64 {
         if length == 0 {
             return 0;
@@ -228,7 +232,7 @@ impl File {
         last - offset / PAGE_SIZE + 1 - present
     }
 
-    /// Stores bytes and grows the file, remembering nothing.
+    /// Stores bytes and extends the file, without recording an unsynced change.
     fn put(&mut self, offset: u64, bytes: &[u8]) {
         let mut done = 0;
         while done < bytes.len() {
@@ -243,7 +247,8 @@ impl File {
         self.length = self.length.max(offset + bytes.len() as u64);
     }
 
-    /// Changes the length, remembering nothing; a cut frees pages and clears the rest of the last one.
+    /// Sets the length, without recording an unsynced change. Truncation frees pages and zeroes the
+    /// rest of the last one.
     fn resize(&mut self, length: u64) {
         if length < self.length {
             let first_gone = length.div_ceil(PAGE_SIZE);
@@ -255,16 +260,16 @@ impl File {
         self.length = length;
     }
 
-    /// The bytes from an offset to at most `length` further, as far as the file reaches.
+    /// Returns up to `length` bytes from `offset`, stopping at the end of the file.
     fn present(&self, offset: u64, length: u64) -> Vec<u8> {
         let length = length.min(self.length.saturating_sub(offset));
         let mut bytes = vec![0; length as usize];
-        // The range was cut to the file's length.
+        // Cannot fail: the range was clamped to the file's length.
         let _ = self.read(offset, &mut bytes);
         bytes
     }
 
-    /// Undoes everything unsynced, then does a random part of it again.
+    /// Undoes all unsynced changes, then reapplies a random subset.
     fn lose_unsynced(&mut self, rng: &mut StdRng) {
         let changes = std::mem::take(&mut self.unsynced);
         for change in changes.iter().rev() {
@@ -314,7 +319,8 @@ impl File {
     }
 }
 
-/// The page of an offset, the place in it, and how many of `length` bytes fit there.
+/// Returns the page of an offset, the position in that page, and how many of `length` bytes fit
+/// there.
 fn chunk(offset: u64, length: usize) -> (u64, usize, usize) {
     let within = (offset % PAGE_SIZE) as usize;
     let room = PAGE_SIZE as usize - within;
@@ -357,7 +363,7 @@ impl BlockFile for Handle {
         let mut state = self.disk.mounted()?;
         let mut file = lock(&self.file);
         state.allocate(file.missing_pages(offset, bytes.len()))?;
-        // A gap before the write belongs to it: what is undone is the length as well.
+        // Treat a gap before the write as part of it, so that an undo also restores the length.
         let start = offset.min(file.length);
         let old = file.present(start, offset + bytes.len() as u64 - start);
         let mut new = vec![0; (offset - start) as usize];

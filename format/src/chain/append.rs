@@ -9,22 +9,22 @@ use std::collections::BTreeSet;
 use super::{Chain, Layer, show};
 use crate::manifest::Manifest;
 
-/// An incremental that somebody asks for.
+/// A request to append an incremental.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendRequest {
-    /// The cluster that asks.
+    /// The requesting cluster.
     pub cluster: ClusterId,
     /// The source to be read.
     pub source: SourceName,
-    /// Its kind.
+    /// The source's kind.
     pub kind: SourceKind,
-    /// Its members, in task order.
+    /// The source's members, in task order.
     pub members: Vec<MemberName>,
-    /// What is to be covered.
+    /// The databases or tables to back up.
     pub target: Target,
     /// The layer's inclusive end.
     pub end: Hlc,
-    /// The tiers that have stores of their own.
+    /// The tiers that have their own stores.
     pub tiers: Vec<Tier>,
 }
 
@@ -32,11 +32,11 @@ fn rule(message: String) -> Fault {
     Fault::new(ErrorCode::ChainRule, message)
 }
 
-/// The way out of every breach that more incrementals cannot cure.
+/// The hint for violations that no incremental can fix.
 const NEW_FULL: &str = "take a new full backup instead";
 
 impl Chain {
-    /// Checks an incremental against the chain, and gives the layer that it continues.
+    /// Checks an incremental against the chain, and returns the layer that it continues.
     ///
     /// # Errors
     /// `ChainRule` if the incremental does not fit the chain.
@@ -138,9 +138,11 @@ fn check_target(last: &Layer, target: &Target) -> Result<(), Fault> {
                 .is_logged()
                 .then(|| TargetIndex::of(&previous.target));
             let is_there = |name: &TableName| {
-                // A table that was made again under its name is a new relation, which the incremental reads from its beginning.
+                // A table that was recreated under the same name is a new relation, which the
+                // incremental reads in full.
                 (!name.is_pattern() && held.contains(name))
-                    // The log has all changes of what it was kept for, though a relation without rows is not listed.
+                    // The log has all changes to its target, even though relations without rows are
+                    // not listed.
                     || logged.as_ref().is_some_and(|target| target.covers(name))
                     || comes_and_goes(previous, name)
             };
@@ -154,7 +156,8 @@ fn check_target(last: &Layer, target: &Target) -> Result<(), Fault> {
     }
 }
 
-/// Whether a layer covers a table, or all that a pattern stands for, whenever it comes.
+/// Returns whether a layer covers a table, or all matches of a pattern, regardless of when they are
+/// created.
 fn comes_and_goes(previous: &Manifest, name: &TableName) -> bool {
     let is_of_pattern = |target: &Target| match target {
         Target::Tables(tables) => {
@@ -240,7 +243,8 @@ mod tests {
         chain.check_append(&request()).expect("legal");
     }
 
-    /// Previous target, its complete databases, a change to the request, and the key of the error.
+    /// The previous target, its complete databases, a change to the request, and a key phrase of
+    /// the error.
     type Case = (
         Target,
         &'static [&'static str],

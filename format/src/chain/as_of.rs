@@ -1,4 +1,4 @@
-//! Which instants are restorable, and from which layers, as in CockroachDB.
+//! Finds the restorable instants and the layers that they need, as in CockroachDB.
 
 use holdfast_types::{ErrorCode, Fault, Hlc, Position};
 use std::cmp::Ordering;
@@ -8,19 +8,19 @@ use super::{Chain, Layer, show};
 /// An instant, and the layers that it is restored from.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RestorePoint<'chain> {
-    /// The position that is restored: an instant, or a place in the log of one member.
+    /// The position to restore: an instant, or an LSN in one member's log.
     pub at: Position,
     /// The layers, oldest first.
     pub layers: Vec<&'chain Layer>,
 }
 
 impl Chain {
-    /// Finds the layers that an instant is restored from; without one, the end of the chain.
+    /// Finds the layers needed to restore an instant, or the end of the chain for `None`.
     ///
-    /// An instant with no counter also names the end of a layer that lies within that microsecond.
+    /// An instant without a logical counter also matches a layer that ends within that microsecond.
     ///
     /// # Errors
-    /// `NotCovered`, with the nearest instants that are.
+    /// `NotCovered`, with the nearest restorable instants.
     pub fn resolve_as_of(&self, as_of: Option<Hlc>) -> Result<RestorePoint<'_>, Fault> {
         let Some(asked) = as_of.or_else(|| self.last().map(|layer| layer.manifest.end)) else {
             return Err(super::no_layer());
@@ -50,7 +50,7 @@ impl Chain {
         }
     }
 
-    /// The point at a position in one layer.
+    /// Returns the restore point for a position in the layer with the given index.
     pub(super) fn point(&self, place: usize, at: Position) -> RestorePoint<'_> {
         RestorePoint {
             at,
@@ -62,7 +62,8 @@ impl Chain {
         }
     }
 
-    /// The error for an instant that none of some chains of one source covers, with the nearest ones that one of them does.
+    /// Builds the error for an instant that none of a source's `chains` covers. The error lists the
+    /// nearest covered instants.
     #[must_use]
     pub fn not_covered_by(chains: &[Self], asked: Hlc) -> Fault {
         let layers = || chains.iter().flat_map(Self::all_layers);
@@ -109,8 +110,8 @@ impl Chain {
         ))
     }
 
-    /// The instants that the main line restores, in the spelling of AS OF: its layers' ends, and windows `(after, until]` where there is
-    /// history.
+    /// Returns the instants that the main line can restore, in AS OF syntax: the layers' ends, and
+    /// windows `(after, until]` where there is history.
     #[must_use]
     pub fn restorable(&self) -> Vec<String> {
         let spelled = |at: Hlc| match at.logical {
@@ -134,7 +135,7 @@ impl Chain {
     }
 }
 
-/// The ends of layers, and of the histories in them, just before and just after an instant, in words.
+/// Describes the nearest ends of layers, or of their histories, before and after an instant.
 fn nearest<'a>(layers: impl Iterator<Item = &'a Layer>, asked: Hlc) -> String {
     let (mut before, mut after): (Option<Hlc>, Option<Hlc>) = (None, None);
     for manifest in layers.map(|layer| &layer.manifest) {
@@ -182,7 +183,7 @@ mod tests {
         let cases = [
             (None, at(50), 5),
             (Some(at(50)), at(50), 5),
-            // An end is restorable without history; the start of the first incremental is the full's end.
+            // An end is restorable without history. The first incremental starts at the full's end.
             (Some(at(10)), at(10), 1),
             (Some(at(20)), at(20), 2),
             // Inside history.
@@ -337,7 +338,7 @@ mod tests {
         for way_out in [27, 30] {
             assert!(hint.contains(&at(way_out).wall.to_string()), "{hint}");
         }
-        // A full without history has one instant, whatever its databases ended at.
+        // A full without history restores only one instant, regardless of when its databases ended.
         assert!(asked(9).is_err());
         let shown = |second: u64| at(second).wall.to_string();
         let window = format!("({}, {}]", shown(10), shown(27));

@@ -1,29 +1,31 @@
-//! Which layers of a chain are merged into one, so that a restore reads fewer.
+//! Chooses the layers of a chain to merge, so that a restore reads fewer.
 
 use holdfast_types::{Digest, ErrorCode, Fault, Hlc, LayerPath, ParentLayer, Target};
 
 use super::restore::first_layer;
 use super::{Chain, Layer, MemberPlan, RestorePlan, RestorePoint, RestoreRelation};
 
-/// Layers up to this size count as equally large: to open them costs more than to read them.
+/// Layers up to this size count as equally large, because opening them costs more than reading
+/// them.
 const SMALL: u64 = 16 << 20;
 
-/// A layer to be made of others: it continues `parent`, and ends as the last of `layers` does.
+/// A planned merge of layers. The result continues `parent` and ends where the last of `layers`
+/// ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Compaction {
-    /// The layer before those that are merged.
+    /// The layer before the merged layers.
     pub parent: ParentLayer,
     /// The layers, oldest first, with the digest of each manifest.
     pub layers: Vec<(LayerPath, Digest)>,
-    /// What the last of them covers.
+    /// The target of the last layer.
     pub target: Target,
-    /// Where the last of them ends.
+    /// The end of the last layer.
     pub end: Hlc,
 }
 
 impl Chain {
-    /// The compaction that leaves the full and one layer on the way to the chain's end. What was merged before is read instead of its
-    /// originals.
+    /// Plans a compaction after which the chain's end needs only the full and one layer. It reads
+    /// earlier compacted layers instead of their originals.
     ///
     /// # Errors
     /// `FailedPrecondition` if there is nothing to merge.
@@ -42,9 +44,12 @@ impl Chain {
         })
     }
 
-    /// The compaction that is due when the newest layers that a restore of the chain's end reads are at least so many of a size. It takes them all:
-    /// from the newest on, each that is not much larger than what is newer. What was merged into something large is so left alone until
-    /// there is about as much again, and a row is written again only as often as the chain has grown by a multiple.
+    /// Plans a compaction if a restore of the chain's end reads at least `least` recent layers of
+    /// similar size.
+    ///
+    /// Starting from the newest, it takes each layer that is not much larger than all newer ones
+    /// together. A large merged layer is thus left alone until about as much new data exists, and a
+    /// row is rewritten only each time the chain grows by some factor.
     #[must_use]
     pub fn compact_due(&self, least: usize) -> Option<Compaction> {
         let way = self.shortest();
@@ -62,13 +67,13 @@ impl Chain {
         is_due.then(|| self.merge(&way, count)).flatten()
     }
 
-    /// The layers that a restore of the chain's end reads.
+    /// Returns the layers that a restore of the chain's end reads.
     fn shortest(&self) -> Vec<&Layer> {
         let point = self.resolve_as_of(None);
         point.map(|point| point.layers).unwrap_or_default()
     }
 
-    /// The merge of the last layers of a way.
+    /// Plans the merge of the last `count` layers of a path.
     fn merge(&self, way: &[&Layer], count: usize) -> Option<Compaction> {
         let first = way.len().checked_sub(count).filter(|_| count > 1)?;
         let parent = way.get(first.checked_sub(1)?)?;
@@ -90,10 +95,11 @@ impl Chain {
 }
 
 impl RestorePlan {
-    /// What a compaction finds in the layers that it merges, oldest first: all that is there at the end of the last one.
+    /// Plans what a compaction reads from `layers` (oldest first): all relations that exist at the
+    /// end of the last.
     ///
     /// # Errors
-    /// `Corrupted` if a layer does not start where the one before it ended.
+    /// `Corrupted` if a layer does not start where the previous one ended.
     pub fn of_merged(layers: &[Layer]) -> Result<Self, Fault> {
         let gap = layers.windows(2).find_map(|pair| {
             let [before, layer] = pair else { return None };
@@ -157,7 +163,7 @@ mod tests {
     use holdfast_types::ByteCount;
     use proptest::prelude::*;
 
-    /// The layer that a compaction writes.
+    /// Returns the layer that a compaction would write.
     fn merged(compaction: &Compaction, chain: &Chain) -> Layer {
         let mut layers = chain.all_layers();
         let parent = layers.find(|layer| layer.digest == compaction.parent.manifest);
@@ -214,7 +220,7 @@ mod tests {
             fault.message.contains("nearest backup times are"),
             "{fault}"
         );
-        // The chain is what was backed up.
+        // The main line consists of the original backups.
         let line: Vec<_> = chain.layers().cloned().collect();
         assert_eq!(line, originals());
         assert_eq!(chain.restorable(), assemble(&originals()).restorable());
@@ -319,8 +325,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever was merged, and whatever of it is lost again: each end is reached by layers that follow one another from the full on, by no more than
-        /// the originals are, and by no more once there is another way.
+        /// For any merges, and any loss of merged layers, a gapless path leads from the full to
+        /// each end. It is no longer than the originals, and another path never makes it longer.
         #[test]
         fn every_way_is_gapless_and_the_shortest(
             count in 2u64..9,
@@ -346,7 +352,7 @@ mod tests {
                 }
             }
             let chain = assemble(&layers);
-            // By breadth: how few layers lead to each end, whoever the parent was.
+            // Breadth-first search for the fewest layers to each end, regardless of parents.
             let mut fewest = vec![None; usize::try_from(count).expect("few") + 1];
             fewest[0] = Some(1);
             let second = |at: Hlc| ((at.wall.as_millis() - super::super::fixtures::at(0).wall.as_millis()) / 1000) as usize;

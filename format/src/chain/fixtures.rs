@@ -8,7 +8,7 @@ use holdfast_types::{
 use super::Layer;
 use crate::manifest::{LayerRelation, LayerTotals, Manifest, ManifestMember};
 
-/// A position so many seconds into the test.
+/// Returns the position `seconds` into the test.
 pub(crate) fn at(seconds: u64) -> Hlc {
     Hlc::at(Timestamp::from_millis(1_790_000_000_000 + seconds * 1000))
 }
@@ -44,7 +44,8 @@ pub(crate) fn sealed(changed: Layer) -> Layer {
     layer(changed.manifest)
 }
 
-/// A full of the whole source at a second, holding `shop.orders` in a complete database.
+/// Returns a full of the whole source that ends at second `end`, with `shop.orders` in a complete
+/// database.
 pub(crate) fn full(end: u64) -> Layer {
     layer(Manifest {
         cluster: ClusterId([7; 16]),
@@ -76,7 +77,7 @@ pub(crate) fn full(end: u64) -> Layer {
     })
 }
 
-/// An incremental on a layer.
+/// Returns an incremental on `parent`.
 pub(crate) fn incremental(parent: &Layer, end: u64) -> Layer {
     let mut manifest = parent.manifest.clone();
     let before = parent.manifest.end;
@@ -102,7 +103,7 @@ pub(crate) fn incremental(parent: &Layer, end: u64) -> Layer {
     layer(manifest)
 }
 
-/// The same layer with history.
+/// Returns the layer with history enabled.
 pub(crate) fn with_history(mut layer: Layer, revision_start: Option<u64>) -> Layer {
     layer.manifest.history = true;
     layer.manifest.revision_start = revision_start.map(at);

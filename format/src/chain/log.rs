@@ -1,20 +1,22 @@
-//! Which places in the log of a member are restorable, and from which layers.
+//! Finds the restorable positions in a member's log, and the layers that they need.
 
 use holdfast_types::{ErrorCode, Fault, Lsn, MemberName, Position};
 
 use super::{Chain, RestorePoint};
 use crate::manifest::{Manifest, ManifestMember};
 
-/// A member's part of a layer, as places in its log: `start` is `None` for a full. Everything committed before `end` is in it.
+/// The range of a member's log in one layer. `start` is `None` for a full. The layer has everything
+/// committed before `end`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct LogRange {
     start: Option<Lsn>,
     end: Lsn,
-    /// Whether every place in it can be restored, and not only its end.
+    /// Whether every position in the range is restorable, not only the end.
     history: bool,
 }
 
-/// The place behind the last transaction that a bound has: bounds are inclusive, and a transaction is in a layer whole.
+/// Returns the LSN after the last transaction within a bound. Bounds are inclusive, and layers hold
+/// whole transactions.
 fn behind(bound: Position) -> Option<Lsn> {
     match bound {
         Position::Lsn(lsn) if lsn.ordinal == 0 => Some(lsn),
@@ -43,14 +45,14 @@ fn log_range(manifest: &Manifest, member: &MemberName) -> Option<LogRange> {
 }
 
 impl Chain {
-    /// Finds the layers that a member is restored from with what was committed before a place in its log.
+    /// Finds the layers needed to restore everything that a member committed before an LSN.
     ///
-    /// Databases of one server end at places of their own in a layer. The ends that count here are those of the first; what is asked of
-    /// the others is left to the layers' catalogs.
+    /// In a layer, each database of a server ends at its own LSN. This uses the end of the first
+    /// database, and leaves the others to the layers' catalog files.
     ///
     /// # Errors
-    /// `NotFound` for a member that no layer has; `InvalidArgument` where members have no log; `NotCovered` for a place that no layer has,
-    /// with those that are restorable.
+    /// `NotFound` if no layer has the member. `InvalidArgument` if the source has no log.
+    /// `NotCovered`, with the restorable positions, if no layer covers the LSN.
     pub fn resolve_log(&self, member: &MemberName, place: Lsn) -> Result<RestorePoint<'_>, Fault> {
         if !self.newest_is_logged() {
             return Err(Fault::new(
@@ -70,7 +72,8 @@ impl Chain {
             ));
         }
         let exact = || stretches().filter(|(_, log_range)| log_range.end == place);
-        // Other databases of the member go on beyond it, and only a layer with history can cut them there.
+        // Prefer a layer with history: the member's other databases end later, and only history can
+        // cut them at this position.
         let found = exact()
             .find(|(_, log_range)| log_range.history)
             .or_else(|| exact().next())
@@ -93,8 +96,8 @@ impl Chain {
             .is_some_and(|layer| layer.manifest.kind.is_logged())
     }
 
-    /// The places in a member's log that the main line restores: the ends of its layers, and stretches `[from, to]` where there is history.
-    /// Empty where members have no log.
+    /// Returns the positions in a member's log that the main line can restore: the layers' ends,
+    /// and ranges `[from, to]` where there is history. Empty if the source has no log.
     #[must_use]
     pub fn restorable_log(&self, member: &MemberName) -> Vec<String> {
         let stretches = self
@@ -110,7 +113,7 @@ impl Chain {
             .collect()
     }
 
-    /// The members of the newest layer.
+    /// Returns the members of the newest layer.
     pub fn members(&self) -> impl Iterator<Item = &MemberName> {
         let newest = self.last().into_iter();
         newest.flat_map(|layer| layer.manifest.members.iter().map(|member| &member.name))
@@ -172,7 +175,7 @@ mod tests {
     fn places_in_a_history_and_ends_resolve_to_the_layers_up_to_theirs() {
         let chain = chain();
         let member = member(&chain);
-        // At an end the older layer has it whole; what begins there belongs to the next.
+        // An end resolves to the older layer. Anything that begins there belongs to the next.
         for (place, layers) in [(10, 1), (11, 2), (19, 2), (20, 2), (30, 3)] {
             let place = Lsn::at(place);
             let plan = chain

@@ -1,4 +1,4 @@
-//! What a chain has at the ends of its layers, and which names are meant that it does not have.
+//! Finds the layer ends at which a target exists, and suggests names similar to a missing one.
 
 use holdfast_types::{DatabaseName, Hlc, MemberName, Position, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,14 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::restore::LayerContents;
 use super::{Chain, Layer};
 
-/// From this similarity on, of 0 to 1, a name is one that was probably meant.
+/// The minimum similarity, from 0 to 1, of a suggested name.
 const ALIKE: f64 = 0.8;
 
-/// Names that are given in the place of another one at most.
+/// The maximum number of suggested names.
 const MOST_ALIKE: usize = 3;
 
 impl Chain {
-    /// The newest end of a layer at which some members have all of a target together; all members if none is named.
+    /// Returns the newest layer end at which the members together have the whole target. An empty
+    /// `members` means all members.
     #[must_use]
     pub fn newest_with(&self, target: &Target, members: &[&MemberName]) -> Option<Hlc> {
         let mut newest = self.all_layers().rev();
@@ -21,7 +22,8 @@ impl Chain {
         found.map(|layer| layer.manifest.end)
     }
 
-    /// The last end of a layer at which all of a target is there, and that is not later than an instant; if there is none, the first one after it.
+    /// Returns the last layer end at or before `at` that has the whole target, or else the first
+    /// such end after it.
     pub(super) fn nearest_with(&self, target: &Target, at: Hlc) -> Option<Hlc> {
         let ends = self.all_layers().filter(|it| self.has_all(it, target, &[]));
         let ends: Vec<Hlc> = ends.map(|layer| layer.manifest.end).collect();
@@ -56,11 +58,11 @@ impl Chain {
         }
     }
 
-    /// Names in the chain that are like one which it does not have, the nearest first.
+    /// Returns names in the chain that resemble a missing name, most similar first.
     pub(super) fn names_like(&self, name: &TableName) -> Vec<String> {
         let members = self.all_layers().flat_map(|layer| &layer.manifest.members);
         let held = members.flat_map(|member| &member.relations);
-        // Each with the part of it that is compared.
+        // Maps each full name to the part that is compared.
         let mut names: BTreeMap<String, &str> = BTreeMap::new();
         for held in held.map(|held| &held.relation.name) {
             let (schema, table) = held.table.rsplit_once('.').unwrap_or_default();

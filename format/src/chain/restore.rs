@@ -1,4 +1,4 @@
-//! What a restore finds in a chain, as in CockroachDB.
+//! Resolves a restore's target in a chain, as in CockroachDB.
 
 use holdfast_types::{
     DatabaseName, ErrorCode, Fault, Hlc, LayerPath, Lsn, MemberName, Position, Relation, TableName,
@@ -14,48 +14,50 @@ use crate::manifest::Manifest;
 pub struct RestoreRelation {
     /// The relation as the chain describes it.
     pub relation: Relation,
-    /// The first of [`RestorePlan::layers`] that has a say in it: older ones hold nothing of it, or of an earlier table of
-    /// its name only.
+    /// The index of the first relevant layer in [`RestorePlan::layers`]. Older layers hold nothing
+    /// of the relation, or only an earlier table of the same name.
     pub first_layer: usize,
 }
 
-/// What is restored of one member.
+/// The restore plan for one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberPlan {
     /// The member of the backup.
     pub name: MemberName,
     /// Its number in the file lists of every layer.
     pub index: u16,
-    /// The position that it is restored to: inside a layer the instant, whatever the member's own positions are.
+    /// The position to restore to. Inside a layer this is the requested instant, regardless of the
+    /// member's kind of position.
     pub position: Position,
     /// Its relations, sorted by id.
     pub relations: Vec<RestoreRelation>,
 }
 
-/// What a restore is to do.
+/// The layers and relations that a restore reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestorePlan {
-    /// The position that is restored: an instant, or a place in the log of one member.
+    /// The position to restore: an instant, or an LSN in one member's log.
     pub at: Position,
     /// The layers to merge, oldest first, with the digest of each manifest.
     pub layers: Vec<(LayerPath, holdfast_types::Digest)>,
-    /// Databases that are restored whole, sorted; empty when single tables are.
+    /// The databases that are restored whole, sorted. Empty if the target names tables.
     pub databases: Vec<DatabaseName>,
-    /// What is restored of each member, in the order of the manifests. Members without relations are listed too.
+    /// The plan for each member, in manifest order. Includes members without relations.
     pub members: Vec<MemberPlan>,
 }
 
 const SHOW_BACKUP: &str = "list what the backup holds with `holdfast backups show`";
 
 impl Chain {
-    /// Resolves what is to be restored, as of an instant or the end of the chain.
+    /// Resolves a target as of an instant, or as of the end of the chain.
     ///
-    /// A pattern stands for the tables that there were. Inside a layer whose positions hold no time these are the tables of its end: only its
-    /// catalogs tell more.
+    /// A pattern matches the tables that existed then. Inside a layer whose positions carry no
+    /// time, it matches the tables at the layer's end, because only the catalog files have more
+    /// detail.
     ///
     /// # Errors
-    /// `NotCovered` for an instant that no layer covers or a target that did not exist then, `NotFound` for one that the chain never
-    /// held, `FailedPrecondition` for one that it does not hold whole.
+    /// `NotCovered` if no layer covers the instant or the target did not exist then. `NotFound` if
+    /// the chain never held the target. `FailedPrecondition` if it holds only part of it.
     pub fn resolve_restore(
         &self,
         target: &Target,
@@ -64,7 +66,7 @@ impl Chain {
         self.plan_restore(&self.resolve_as_of(as_of)?, target)
     }
 
-    /// Resolves what is to be restored of one member, with what was committed before a place in its log.
+    /// Resolves a target for one member, with everything committed before an LSN.
     ///
     /// # Errors
     /// As [`Self::resolve_restore`].
@@ -76,7 +78,7 @@ impl Chain {
     ) -> Result<RestorePlan, Fault> {
         let point = self.resolve_log(member, place)?;
         let mut plan = self.plan_restore(&point, target)?;
-        // Other members have logs of their own.
+        // The LSN does not apply to other members, which have their own logs.
         plan.members.retain(|held| held.name == *member);
         Ok(plan)
     }
@@ -106,7 +108,7 @@ impl Chain {
         let members = members
             .map(|(index, member)| MemberPlan {
                 name: member.name.clone(),
-                // A manifest's entries number members in 16 bits, so that no layer has more.
+                // Manifest entries use 16-bit member numbers, so the index always fits.
                 index: u16::try_from(index).unwrap_or(u16::MAX),
                 position: there.cut(member.window.upto),
                 relations: there
@@ -136,7 +138,7 @@ impl Chain {
     }
 }
 
-/// The newest layer that holds the relation from its beginning.
+/// Returns the index of the newest layer that holds the relation from its beginning.
 pub(super) fn first_layer(point: &RestorePoint<'_>, member: usize, relation: &Relation) -> usize {
     let holds = |layer: &&&Layer| {
         let members = layer.manifest.members.get(member);
@@ -152,18 +154,18 @@ pub(super) fn first_layer(point: &RestorePoint<'_>, member: usize, relation: &Re
 pub(super) struct LayerContents<'chain> {
     pub(super) chain: &'chain Chain,
     pub(super) manifest: &'chain Manifest,
-    /// The layer before it.
+    /// The previous layer.
     pub(super) before: Option<&'chain Manifest>,
     pub(super) at: Position,
 }
 
 impl<'chain> LayerContents<'chain> {
-    /// The position at which a member is cut.
+    /// Returns the position at which a member is cut.
     fn cut(&self, upto: Position) -> Position {
         if self.is_end() { upto } else { self.at }
     }
 
-    /// Whether it is the layer's end that is restored.
+    /// Returns whether the restore point is the layer's end.
     fn is_end(&self) -> bool {
         self.at == Position::Hlc(self.manifest.end)
     }
@@ -182,7 +184,7 @@ impl<'chain> LayerContents<'chain> {
             .map(|held| &held.relation)
             .filter(move |relation| {
                 let dropped = relation.dropped_at;
-                // Positions that hold no time do not compare with an instant, nor with those of another database's end.
+                // Log positions cannot be compared with an instant, or with another database's end.
                 is_logged && dropped.is_none()
                     || cut.is_some_and(|cut| {
                         relation.created_at <= cut && dropped.is_none_or(|dropped| dropped > cut)
@@ -194,8 +196,9 @@ impl<'chain> LayerContents<'chain> {
         (0..self.manifest.members.len()).flat_map(|member| self.relations_of(member))
     }
 
-    /// Databases that are held whole at the instant: those with a table then, and those that were there before the layer and
-    /// are still at its end. (A database without tables that was made in the window is seen at its end only.)
+    /// Returns the databases that are held whole at the instant: those that have a table then, and
+    /// those that exist both before the layer and at its end. A database without tables that was
+    /// created in the window is visible only at the end.
     pub(super) fn databases(&self) -> BTreeSet<DatabaseName> {
         let target = &self.manifest.target;
         let has_database = |name: &&Relation| match target {
@@ -217,7 +220,7 @@ impl<'chain> LayerContents<'chain> {
             .collect()
     }
 
-    /// The target with wildcards resolved, after checking that all of it is there.
+    /// Expands the target's wildcards, and checks that all of it exists.
     fn resolve(&self, target: &Target) -> Result<Target, Fault> {
         match target {
             Target::Source if self.manifest.target == Target::Source => Ok(Target::Source),
@@ -287,7 +290,7 @@ impl<'chain> LayerContents<'chain> {
                 .hint("restore its tables by name"));
             }
             let is_there = match name.is_pattern() {
-                // All of a database may be nothing.
+                // A pattern for a whole database may match no tables.
                 true => name.table == "*" || held.iter().any(|table| name.covers(table)),
                 false => wanted.contains(name),
             };
@@ -304,14 +307,14 @@ impl<'chain> LayerContents<'chain> {
         Ok(Target::Tables(wanted.into_iter().cloned().collect()))
     }
 
-    /// Whether the layer holds everything that a pattern stands for.
+    /// Returns whether the layer holds every table that matches a pattern.
     fn holds_all_of(&self, pattern: &TableName) -> bool {
         let target = &self.manifest.target;
         let is_asked_for = matches!(target, Target::Tables(_)) && target.covers(pattern);
         is_asked_for || self.databases().contains(&pattern.database)
     }
 
-    /// When something is there that is not there at the instant.
+    /// Returns a hint that gives a time at which the missing object exists.
     fn when_there(&self, name: &TableName) -> String {
         let target = match name.is_database() {
             true => Target::Databases(vec![name.database.clone()]),
@@ -327,7 +330,7 @@ impl<'chain> LayerContents<'chain> {
         }
     }
 
-    /// The error for something that is not there: at that instant, or at all.
+    /// Builds the error for an object that is missing at this instant, or from the whole chain.
     fn missing(&self, name: &TableName, known: impl Fn(&Manifest) -> bool) -> Fault {
         let what = match name.is_database() {
             true => "database",
@@ -382,8 +385,9 @@ mod tests {
         relations.map(|held| held.relation.id.0).collect()
     }
 
-    /// A full of the source at 10 (`shop.orders` 1, `shop.old` 2), an incremental with history at 30: `shop.old` dropped at 15 and made
-    /// again at 25 as relation 3, `bank.accounts` 4 made at 22; an incremental at 40 without `bank`.
+    /// A full of the source at 10 has `shop.orders` (1) and `shop.old` (2). An incremental with
+    /// history ends at 30: `shop.old` is dropped at 15 and recreated at 25 (3), and `bank.accounts`
+    /// (4) is created at 22. An incremental at 40 has no `bank`.
     fn chain() -> Chain {
         let mut base = full(10);
         base.manifest.members[0]
@@ -412,8 +416,9 @@ mod tests {
         Chain::assemble(vec![base, history, sealed(last)]).expect("a chain")
     }
 
-    /// A full at 10 of `shop.public.orders` and `shop.audit.log`, and a history up to 20 in which `shop.public.items` was made. The two
-    /// databases ended one after another, so that the position of the first lies before where the second began.
+    /// A full at 10 with `shop.public.orders` and `shop.audit.log`, and history up to 20 in which
+    /// `shop.public.items` is created. The two databases end one after the other, so the first
+    /// one's position precedes the start of the second.
     fn logged(target: Target) -> Chain {
         let place = |lsn| Position::from(Lsn::at(lsn));
         let mut base = full(10);
@@ -450,7 +455,7 @@ mod tests {
             (None, 2, place(9), &[1, 2, 3][..]),
             (Some(at(20)), 2, place(9), &[1, 2, 3]),
             (Some(at(10)), 1, place(7), &[1, 2]),
-            // Which tables there were is for the catalogs to tell.
+            // Only the catalog files record which tables existed.
             (Some(at(15)), 2, at(15).into(), &[1, 2, 3]),
         ] {
             let plan = chain
@@ -470,7 +475,7 @@ mod tests {
         }
     }
 
-    /// The full has `bank` and `shop`; the incremental was made without `bank`, and without a table of `shop`.
+    /// The full has `bank` and `shop`. The incremental skipped `bank` and one table of `shop`.
     #[test]
     fn what_a_layer_was_made_without_is_refused_with_the_reason() {
         let place = |lsn| Position::from(Lsn::at(lsn));

@@ -1,4 +1,5 @@
-//! The ways from a chain's full to its layers. Where layers were merged into one there are several, and all give the same rows.
+//! The paths from a chain's full to its layers. After a compaction there are several, and all give
+//! the same rows.
 
 use holdfast_types::{Fault, Hlc};
 use std::cmp::Reverse;
@@ -7,7 +8,7 @@ use super::{Chain, ChainLink, Layer, PathStep};
 use crate::manifest::{Manifest, ManifestMember};
 
 impl ChainLink {
-    /// The full.
+    /// Creates the link for the full.
     pub(super) fn first(layer: Layer) -> Self {
         let step = PathStep {
             before: None,
@@ -22,8 +23,8 @@ impl ChainLink {
 }
 
 impl Chain {
-    /// The last steps of the finest and of the shortest way to a layer: from its parent, or from one that ends as its parent did. Only if there
-    /// is none of either the layer cannot be used.
+    /// Returns the last steps of the finest and the shortest path to a layer. A step comes from its
+    /// parent, or from a layer with the same end. Fails only if neither exists.
     pub(super) fn ways_to(
         &self,
         child: &Manifest,
@@ -39,7 +40,7 @@ impl Chain {
         let steps = || {
             let others = self.links.iter().enumerate();
             let others = others.filter(|(_, link)| can_stand_on(child, &link.layer.manifest));
-            // The parent first: of equal ways the first one found is taken.
+            // Try the parent first, so that it wins ties.
             parent.iter().copied().chain(others.map(|(at, _)| at))
         };
         let finest = steps().map(|at| after(at, |link| link.finest));
@@ -53,20 +54,21 @@ impl Chain {
         }
     }
 
-    /// The places of the layers on a way from the full.
+    /// Returns the indices of the layers on a path from the full.
     pub(super) fn way(&self, last: usize, way: fn(&ChainLink) -> PathStep) -> Vec<usize> {
         let mut line = Vec::new();
         let mut next = Some(last);
         while let Some(at) = next {
             line.push(at);
-            // What comes before a layer is placed before it, so this ends.
+            // This terminates, because a layer's predecessor has a lower index.
             next = self.links.get(at).and_then(|link| way(link).before);
         }
         line.reverse();
         line
     }
 
-    /// Of the layers that end here, the one with the most layers on its way. Of equals the first, which has the earliest start.
+    /// Returns the layer with this end that has the longest path. Ties go to the first, which has
+    /// the earliest start.
     pub(super) fn finest_at(&self, end: Hlc) -> Option<usize> {
         let there = self.links.iter().enumerate();
         let there = there.filter(|(_, link)| link.layer.manifest.end == end);
@@ -75,7 +77,7 @@ impl Chain {
             .map(|(at, _)| at)
     }
 
-    /// Of the layers that end here with the same content, the one with the fewest layers on its way.
+    /// Returns the layer with the shortest path among those with this end and the same content.
     pub(super) fn nearest_at(&self, end: Hlc) -> Option<usize> {
         let finest = self.links.get(self.finest_at(end)?)?;
         let there = self.links.iter().enumerate();
@@ -86,7 +88,8 @@ impl Chain {
             .or_else(|| self.finest_at(end))
     }
 
-    /// How many layers of the chain a layer stands for: more than one if a compaction merged them into it.
+    /// Returns how many original layers a layer represents: more than one if it is the result of a
+    /// compaction.
     #[must_use]
     pub fn stands_for(&self, layer: &Layer) -> usize {
         let ways = |alike: &ChainLink| alike.finest.layers;
@@ -101,9 +104,11 @@ impl Chain {
     }
 }
 
-/// Whether two layers end with the same content, so that each can take the other's place: what one source held at one position is the same,
-/// by whatever layers it was written down. Positions of logs are each server's own; that two servers end at the same one in the same microsecond is left to
-/// the catalogs, which know their server.
+/// Returns whether two layers end with the same content, and so are interchangeable. A source's
+/// content at a position does not depend on the layers that recorded it.
+///
+/// Log positions are specific to a server. If two servers end at the same LSN in the same
+/// microsecond, the catalog files distinguish them, because they identify their server.
 fn ends_alike(one: &Manifest, other: &Manifest) -> bool {
     let uptos = |manifest: &Manifest| -> Vec<_> {
         let members = manifest.members.iter();
@@ -116,7 +121,8 @@ fn ends_alike(one: &Manifest, other: &Manifest) -> bool {
             && uptos(one) == uptos(other)
 }
 
-/// Whether a layer can stand on one that is not its parent: it starts where that ends, and finds there whatever it does not hold from the beginning.
+/// Returns whether `child` can follow a layer other than its parent. That layer must end where
+/// `child` starts, and have every relation that `child` does not hold from its beginning.
 fn can_stand_on(child: &Manifest, other: &Manifest) -> bool {
     let Some(parent) = &child.parent else {
         return false;
@@ -130,18 +136,19 @@ fn can_stand_on(child: &Manifest, other: &Manifest) -> bool {
         && child.members.iter().zip(&other.members).all(starts_there)
 }
 
-/// Whether both are of one source, with the same members.
+/// Returns whether both layers have the same source and members.
 fn is_of_one(one: &Manifest, other: &Manifest) -> bool {
     (one.cluster, &one.source, one.kind) == (other.cluster, &other.source, other.kind)
         && super::members(one).eq(super::members(other))
 }
 
-/// Whether `before` has the relations that a layer continues. Databases hold no rows, and those of earlier releases are not listed.
+/// Returns whether `before` has the relations that a layer continues. Ignores databases, which hold
+/// no rows and which earlier releases did not list.
 fn has_all(own: &ManifestMember, before: &ManifestMember) -> bool {
     let continued = own.relations.iter();
     let mut continued =
         continued.filter(|held| !held.introduced && !held.relation.name.is_database());
-    // Both are sorted; were they not, the layer would only be refused here.
+    // Both lists are sorted. If they were not, the worst result would be to reject the layer here.
     continued.all(|held| {
         let id = held.relation.id;
         (before.relations)

@@ -1,4 +1,4 @@
-//! The key of a chain, and the keys that follow from it.
+//! A chain's data key, and the keys derived from it.
 
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
@@ -13,8 +13,8 @@ const SALT_INFO: &[u8] = b"holdfast file salt v1";
 const FILE_INFO: &[u8] = b"holdfast file key v1 aes-256-gcm";
 const INFO_INFO: &[u8] = b"holdfast key info v1";
 
-/// The random key of one chain: all layers of it are encrypted with keys that follow from it. Never printed, zeroed when dropped; clones share
-/// it.
+/// The random key of one chain. All its layers are encrypted with keys derived from it. Clones
+/// share the key, which is never printed and is zeroed on drop.
 #[derive(Clone)]
 pub struct DataKey {
     id: KeyId,
@@ -28,7 +28,7 @@ impl fmt::Debug for DataKey {
     }
 }
 
-/// An output of HKDF of this many bytes.
+/// The length of an HKDF output, in bytes.
 struct Length(usize);
 
 impl KeyType for Length {
@@ -37,7 +37,7 @@ impl KeyType for Length {
     }
 }
 
-/// Fills a buffer with what follows from a key for a purpose.
+/// Derives key material for the purpose `info` into `out`.
 fn derive(secret: &[u8], salt: &[u8], info: &[u8], out: &mut [u8]) -> Result<(), Fault> {
     let prk = if salt.is_empty() {
         Prk::new_less_safe(HKDF_SHA256, secret)
@@ -51,10 +51,10 @@ fn derive(secret: &[u8], salt: &[u8], info: &[u8], out: &mut [u8]) -> Result<(),
 }
 
 impl DataKey {
-    /// Bytes of a key.
+    /// The length of a key, in bytes.
     pub const LENGTH: usize = 32;
 
-    /// Takes 32 random bytes as a key.
+    /// Creates a key from 32 random bytes.
     ///
     /// # Errors
     /// `Internal` if the cipher library fails.
@@ -70,10 +70,10 @@ impl DataKey {
         })
     }
 
-    /// Takes bytes that should be a key.
+    /// Creates a key from a slice.
     ///
     /// # Errors
-    /// `Corrupted` if they are not 32.
+    /// `Corrupted` if the slice is not 32 bytes long.
     pub fn from_slice(secret: &[u8]) -> Result<Self, Fault> {
         let mut bytes = Zeroizing::new([0; Self::LENGTH]);
         if secret.len() != Self::LENGTH {
@@ -90,21 +90,21 @@ impl DataKey {
         Self::new(bytes)
     }
 
-    /// Which key it is.
+    /// Returns the key's id.
     #[must_use]
     pub fn id(&self) -> KeyId {
         self.id
     }
 
-    /// The key itself, to be wrapped or sealed.
+    /// Returns the secret bytes, for wrapping or sealing.
     #[must_use]
     pub fn expose(&self) -> &[u8; Self::LENGTH] {
         &self.secret
     }
 
-    /// The salt of an object: what its key follows from. It follows itself from the object's path, length and content, so that another
-    /// content has another key, and the same content, written again, has the same. An attacker who sees two salts learns
-    /// whether the same content was written twice to the same path, and nothing else.
+    /// Derives the salt for an object's key from its path, length and content. Different content
+    /// gets a different key, and rewriting the same content gives the same key. Two salts reveal
+    /// only whether the same content was written twice to the same path.
     pub(super) fn salt(&self, path: &str, length: u64, digest: &Digest) -> [u8; 32] {
         let mut context = hmac::Context::with_key(&self.salting);
         context.update(&digest.0);
@@ -118,7 +118,7 @@ impl DataKey {
         salt
     }
 
-    /// The key of the object with this salt.
+    /// Derives the key of the object with this salt.
     pub(super) fn file_key(&self, salt: &[u8; 32]) -> Result<LessSafeKey, Fault> {
         let mut bytes = Zeroizing::new([0; 32]);
         derive(
@@ -132,7 +132,7 @@ impl DataKey {
             .map_err(|_| Fault::new(ErrorCode::Internal, "a key could not be made"))
     }
 
-    /// What proves that whoever wrote some bytes had the key.
+    /// Signs bytes, to prove that their writer had the key.
     pub(crate) fn sign_info(&self, bytes: &[u8]) -> Result<[u8; 32], Fault> {
         let mut signed = [0; 32];
         let tag = hmac::sign(&self.info_key()?, bytes);
@@ -143,7 +143,7 @@ impl DataKey {
         Ok(signed)
     }
 
-    /// Whether bytes were signed so, compared in constant time.
+    /// Verifies a signature in constant time.
     pub(crate) fn is_signed(&self, bytes: &[u8], signature: &[u8]) -> bool {
         let key = self.info_key();
         key.is_ok_and(|key| hmac::verify(&key, bytes, signature).is_ok())

@@ -1,4 +1,4 @@
-//! One object's frame: where its content lies in what is stored, and how parts of it are opened.
+//! One object's frame: maps content offsets to stored offsets, and decrypts parts of the object.
 //!
 //! ```text
 //! head (64) │ chunk 0 │ chunk 1 │ … │ last chunk          each: ciphertext, then its tag (16)
@@ -15,21 +15,22 @@ use super::data_key::DataKey;
 use super::needs_key;
 use crate::wire::{Decoder, Encoder, corrupted};
 
-/// How every encrypted object starts.
+/// The first bytes of every encrypted object.
 pub(super) const MAGIC: &[u8; 8] = b"HFSEAL\r\n";
 const VERSION: u16 = 1;
 /// AES-256-GCM in chunks, per-file keys by HKDF-SHA256.
 const SUITE: u16 = 1;
-/// Bytes of content in every chunk but the last. Part of the version, so that the place of a chunk is known without reading the head.
+/// Bytes of content in every chunk but the last. The version fixes it, so a chunk's offset is known
+/// without reading the head.
 pub(super) const CHUNK: u64 = 64 << 10;
 /// Bytes of a chunk's tag.
 pub(super) const TAG: u64 = 16;
-/// A chunk as stored.
+/// The stored length of a full chunk.
 pub(super) const STORED_CHUNK: u64 = CHUNK + TAG;
 /// Magic, version, suite, chunk size, salt, key id.
 pub(super) const HEAD_LENGTH: u64 = 64;
 
-/// What it takes to open parts of one object. Cheap to clone.
+/// The state needed to open parts of one object. Cheap to clone.
 #[derive(Clone)]
 pub struct Frame {
     path: Arc<str>,
@@ -39,7 +40,7 @@ pub struct Frame {
 
 struct SealedFrame {
     key: LessSafeKey,
-    /// What every chunk is bound to: the head and the path.
+    /// The associated data of every chunk: the head and the path.
     bound: Vec<u8>,
     chunks: u64,
     stored: u64,
@@ -55,7 +56,7 @@ impl fmt::Debug for Frame {
     }
 }
 
-/// The head of an object.
+/// Encodes the head of an object.
 pub(super) fn head(key: &DataKey, salt: &[u8; 32]) -> Vec<u8> {
     let mut head = Encoder::default();
     head.raw(MAGIC)
@@ -67,13 +68,13 @@ pub(super) fn head(key: &DataKey, salt: &[u8; 32]) -> Vec<u8> {
     head.0
 }
 
-/// What the chunks of an object are bound to.
+/// Returns the associated data for an object's chunks.
 pub(super) fn bound(head: &[u8], path: &str) -> Vec<u8> {
     [head, path.as_bytes()].concat()
 }
 
-/// The nonce of a chunk: its number, big endian, and whether it is the last. Each file has a key of its own, so numbers need not differ between
-/// files; the flag makes a file that was cut after a whole chunk a file that does not open.
+/// Returns a chunk's nonce: its big-endian index and a last-chunk flag. Each file has its own key,
+/// so indices may repeat across files. The flag detects truncation at a chunk boundary.
 pub(super) fn nonce(index: u64, is_last: bool) -> Nonce {
     let mut bytes = [0u8; 12];
     for (byte, part) in bytes.iter_mut().skip(3).zip(index.to_be_bytes()) {
@@ -85,17 +86,17 @@ pub(super) fn nonce(index: u64, is_last: bool) -> Nonce {
     Nonce::assume_unique_for_key(bytes)
 }
 
-/// Chunks of a content of this length: an empty one has one, too.
+/// Returns the number of chunks for a content length. Empty content has one chunk.
 pub(super) fn chunks(length: u64) -> u64 {
     length.div_ceil(CHUNK).max(1)
 }
 
-/// The length of the content of an object with this stored length; `None` if no object has it.
+/// Returns the content length for a stored length, or `None` if that stored length is impossible.
 fn content_length(stored: u64) -> Option<u64> {
     let body = stored.checked_sub(HEAD_LENGTH)?;
     let chunks = body.div_ceil(STORED_CHUNK);
     let length = body.checked_sub(chunks.checked_mul(TAG)?)?;
-    // The last chunk of several is not empty; that of an object without content is all there is.
+    // The last chunk may be empty only if it is the only chunk.
     (chunks > 0 && self::chunks(length) == chunks).then_some(length)
 }
 
@@ -156,13 +157,13 @@ impl Frame {
         })
     }
 
-    /// The length of the content.
+    /// Returns the length of the content.
     #[must_use]
     pub fn length(&self) -> u64 {
         self.length
     }
 
-    /// The length of the object as it is stored.
+    /// Returns the stored length of the object.
     #[must_use]
     pub fn stored(&self) -> u64 {
         self.sealed
@@ -170,7 +171,7 @@ impl Frame {
             .map_or(self.length, |sealed| sealed.stored)
     }
 
-    /// The stored bytes that must be read to see a range of the content, which must not be empty.
+    /// Returns the stored range to read for a non-empty range of the content.
     #[must_use]
     pub fn cover(&self, clear: &Range<u64>) -> Range<u64> {
         let Some(sealed) = &self.sealed else {
@@ -181,15 +182,15 @@ impl Frame {
         at(chunks.start)..at(chunks.end).min(sealed.stored)
     }
 
-    /// A range of the content, out of the stored bytes that [`Frame::cover`] asked for.
+    /// Returns a range of the content, given the stored bytes of its [`Frame::cover`].
     ///
     /// # Errors
-    /// `Corrupted` if they are not what was sealed at this place of this object.
+    /// `Corrupted` if the bytes differ from those sealed at this offset of this object.
     pub fn open(&self, clear: &Range<u64>, stored: Bytes) -> Result<Bytes, Fault> {
         let wanted = clear.end.saturating_sub(clear.start);
         let Some(sealed) = &self.sealed else {
             return match stored.len() as u64 == wanted {
-                // The start of the object tells whether it is one that needs a key.
+                // The first bytes show whether the object needs a key.
                 true if clear.start == 0 && stored.starts_with(MAGIC) => Err(needs_key(&self.path)),
                 true => Ok(stored),
                 false => Err(self.damaged("it is shorter than its manifest says")),
@@ -200,7 +201,7 @@ impl Frame {
             usize::try_from(STORED_CHUNK).unwrap_or_default(),
             usize::try_from(TAG).unwrap_or_default(),
         );
-        // In the memory that it came in, if nobody else looks at that: new memory costs more than the cipher.
+        // Decrypt in place unless the buffer is shared: allocating costs more than the cipher.
         let mut opened = BytesMut::from(stored);
         let (mut at, mut from) = (0usize, 0usize);
         for index in chunks.clone() {
@@ -238,7 +239,8 @@ impl Frame {
     }
 }
 
-/// The chunks that hold a range of the content: at least one, so that an object without content is opened, too.
+/// Returns the chunks that hold a range of the content. There is at least one, so that an empty
+/// object is authenticated too.
 fn chunks_of(clear: &Range<u64>) -> Range<u64> {
     let start = clear.start.checked_div(CHUNK).unwrap_or_default();
     start..clear.end.div_ceil(CHUNK).max(start.saturating_add(1))
@@ -255,7 +257,7 @@ mod tests {
             let stored = HEAD_LENGTH + length + TAG * chunks(length);
             assert_eq!(content_length(stored), Some(length));
         }
-        // Lengths that none has: no whole tag, or a last chunk without content.
+        // Impossible lengths: an incomplete tag, or an empty last chunk.
         for stored in [
             0,
             63,

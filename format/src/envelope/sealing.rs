@@ -1,4 +1,4 @@
-//! Encrypting an object, in the memory that its content came in: new memory costs more than the cipher.
+//! Encrypts an object in place, because allocating costs more than the cipher.
 
 use aws_lc_rs::aead::Aad;
 use bytes::{Bytes, BytesMut};
@@ -10,23 +10,23 @@ use super::frame::{CHUNK, TAG, bound, chunks, head, nonce};
 /// An object as it is stored.
 #[derive(Debug, Clone)]
 pub struct FramedObject {
-    /// Its bytes.
+    /// The stored bytes.
     pub pieces: Vec<Bytes>,
-    /// How many there are.
+    /// The total length of the pieces.
     pub length: ByteCount,
-    /// Their digest.
+    /// The digest of the stored bytes.
     pub digest: Digest,
 }
 
-/// A content in pieces, taken from the front.
+/// Content in pieces, consumed from the front.
 struct Plaintext {
     rest: std::vec::IntoIter<Bytes>,
     current: BytesMut,
 }
 
 impl Plaintext {
-    /// The next bytes, as many as there are and not more than `limit`. They are copied only where pieces meet, and where somebody else has a
-    /// piece too.
+    /// Takes the next bytes, up to `limit`. Copies only across piece boundaries, or if a piece is
+    /// shared.
     fn take(&mut self, limit: usize) -> BytesMut {
         self.refill();
         if self.current.len() >= limit {
@@ -55,7 +55,7 @@ impl Plaintext {
     }
 }
 
-/// Seals an object; `digest` is that of its bytes.
+/// Encrypts an object. `digest` is the digest of the plaintext.
 pub(super) fn seal(
     key: &DataKey,
     path: &str,
@@ -90,7 +90,7 @@ pub(super) fn seal(
                     format!("object {path} could not be encrypted"),
                 )
             })?;
-        // While it is in the processor's cache.
+        // Hash the chunk while it is in the CPU cache.
         hasher.update(&sealed).update(tag.as_ref());
         tags.extend_from_slice(tag.as_ref());
         pieces.extend([sealed.freeze(), tags.split().freeze()]);

@@ -1,4 +1,4 @@
-//! The bytes of a manifest: a fixed head, the fields in order, a digest of all before it.
+//! The encoding of a manifest: a fixed head, the fields in order, and a digest of all that.
 
 use bytes::Bytes;
 use holdfast_types::{
@@ -11,8 +11,8 @@ use super::{LayerRelation, LayerTotals, Manifest, ManifestMember, PartRef};
 use crate::wire::{Decoder, Encoder, corrupted};
 
 const MAGIC: &[u8; 8] = b"HFMANIF\n";
-/// The newest version. It brought PostgreSQL and its positions, and nothing else: a manifest of another source is still written as version 1,
-/// the same bytes as ever, so that older builds read it.
+/// The newest version, which adds only PostgreSQL and its positions. Manifests of other sources are
+/// still written as version 1, byte for byte, so that older builds can read them.
 const VERSION: u16 = 2;
 /// The flag of a manifest that ends with tiers.
 const WITH_TIERS: u16 = 1;
@@ -20,9 +20,10 @@ const WITH_TIERS: u16 = 1;
 const WITH_OPTIONS: u16 = 2;
 const DIGEST_LENGTH: usize = 32;
 const WHAT: &str = "a manifest";
-/// The longest name, path or locality. Databases and tables are the source's to name; PostgreSQL's longest is 63 bytes.
+/// The maximum length of a name, path or locality. The source chooses database and table names;
+/// PostgreSQL allows 63 bytes.
 const MAX_TEXT: usize = 4096;
-/// The longest definition of one relation.
+/// The maximum length of a relation's definition.
 const MAX_DEFINITION: usize = 16 << 20;
 
 const TARGET_SOURCE: u8 = 1;
@@ -30,14 +31,15 @@ const TARGET_DATABASES: u8 = 2;
 const TARGET_TABLES: u8 = 3;
 
 impl Manifest {
-    /// The largest manifest that is read, in bytes: some hundred thousand relations with their definitions.
+    /// The maximum length of a manifest, in bytes: a few hundred thousand relations with their
+    /// definitions.
     pub const MAX_LENGTH: u64 = 256 << 20;
 
-    /// The manifest as bytes.
+    /// Encodes the manifest.
     ///
     /// # Errors
-    /// `Unsupported` if a field is of a kind that the format cannot hold, `Internal` if a position is not of the kind that the source's positions
-    /// are, `Unsupported` if it is too large.
+    /// `Unsupported` if the format cannot hold a field's kind, or the manifest is too large.
+    /// `Internal` if a position is of the wrong kind for the source.
     pub fn encode(&self) -> Result<Bytes, Fault> {
         if let Some(stray) = self.stray_position() {
             return Err(Fault::new(
@@ -156,8 +158,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// A position that is not of the kind that the source's positions are.
-    /// The tiers, and the number of each part's store; nothing if there are no tiers.
+    /// Writes the tiers and each part's store number. Writes nothing if there are no tiers.
     fn write_tiers(&self, encoder: &mut Encoder) -> Result<(), Fault> {
         let tiers = u16::try_from(self.tiers.len()).unwrap_or(u16::MAX);
         if let Some(stray) = self.parts.iter().find(|part| part.store > tiers) {
@@ -324,7 +325,7 @@ fn read_target(decoder: &mut Decoder<'_>) -> Result<Target, Fault> {
     }
 }
 
-/// Positions of a member whose history is a log hold no time: version 2 says it beside them.
+/// Writes a member. Log positions carry no time, so version 2 stores the time next to them.
 fn write_member(
     encoder: &mut Encoder,
     kind: SourceKind,

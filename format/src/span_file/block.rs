@@ -1,4 +1,4 @@
-//! The inside of a block: entries with prefix-compressed keys and delta-coded positions.
+//! The encoding of a block: entries with prefix-compressed keys and delta-coded positions.
 
 use bytes::Bytes;
 use holdfast_types::{Fault, Position, PositionKind};
@@ -9,19 +9,19 @@ use crate::entry::{Change, Entry};
 use crate::wire::{Decoder, Encoder, corrupted};
 use crate::{MAX_KEY_LENGTH, MAX_VALUE_LENGTH};
 
-/// Entries of one block, being written.
+/// Encodes the entries of one block.
 #[derive(Debug, Default)]
 pub(super) struct BlockBuilder {
     encoder: Encoder,
     first_key: Vec<u8>,
     last_key: Vec<u8>,
-    /// Wall time or log sequence number of the entry before.
+    /// The wall time or LSN of the previous entry.
     last_major: u64,
     entries: u32,
 }
 
 impl BlockBuilder {
-    /// Adds an entry; its position comes taken apart ([`crate::wire::split_position`]).
+    /// Adds an entry. The position is given in two parts ([`crate::wire::split_position`]).
     pub(super) fn push(&mut self, key: &[u8], (major, minor): (u64, u32), value: Option<&[u8]>) {
         let shared = if self.entries == 0 {
             self.first_key.clear();
@@ -66,7 +66,7 @@ impl BlockBuilder {
         &self.first_key
     }
 
-    /// Makes the builder ready for the next block, keeping its buffers.
+    /// Resets the builder for the next block, keeping its buffers.
     pub(super) fn clear(&mut self) {
         self.encoder.0.clear();
         self.last_major = 0;
@@ -74,7 +74,7 @@ impl BlockBuilder {
     }
 }
 
-/// Maps a difference to an unsigned number that is small when the difference is, of either sign.
+/// Maps a small difference of either sign to a small unsigned number.
 fn zigzag(difference: u64) -> u64 {
     let signed = difference as i64;
     ((signed << 1) ^ (signed >> 63)) as u64
@@ -84,8 +84,8 @@ fn unzigzag(coded: u64) -> u64 {
     (coded >> 1) ^ (coded & 1).wrapping_neg()
 }
 
-/// Reads the entries of a decompressed block, and checks that they are in order and as many as the index says. Values are
-/// slices of the block, not copies.
+/// Decodes a decompressed block, and checks the order of its entries and their count against the
+/// index. Values are slices of the block, not copies.
 pub(super) fn decode(
     block: &Bytes,
     expected: u32,
@@ -145,7 +145,8 @@ struct KeyBuffer {
 }
 
 impl KeyBuffer {
-    /// Adds the key that shares its first bytes with the one before; a key that repeats the one before costs nothing.
+    /// Appends a key that shares a prefix with the previous one. A repeated key uses no extra
+    /// space.
     fn append(&mut self, shared: usize, suffix: &[u8]) -> Result<Range<usize>, Fault> {
         if shared > self.last.len() || shared.saturating_add(suffix.len()) > MAX_KEY_LENGTH {
             return Err(corrupted(

@@ -1,4 +1,4 @@
-//! The index of a span file: parsed out of header, footer and trailer, however these were fetched.
+//! The index of a span file, parsed from its header, footer and trailer. The caller fetches them.
 
 use bytes::Bytes;
 use holdfast_types::{ByteCount, Fault, KeyRange, Position, PositionKind, RowCount};
@@ -30,7 +30,7 @@ impl fmt::Debug for Block {
     }
 }
 
-/// The trailer of a span file: where the footer is.
+/// The trailer of a span file, which locates the footer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpanTail {
     /// The footer's bytes in the file.
@@ -44,8 +44,8 @@ impl SpanTail {
     /// Length of the trailer, which ends the file.
     pub const TRAILER_LENGTH: u64 = TRAILER_LENGTH;
 
-    /// Reads the trailer: the last [`SpanTail::TRAILER_LENGTH`] bytes of `tail`, which are the last of a file of `length`
-    /// bytes.
+    /// Parses the trailer from the last [`SpanTail::TRAILER_LENGTH`] bytes of `tail`, the end of a
+    /// file of `length` bytes.
     ///
     /// # Errors
     /// `Corrupted` if there is no trailer, `Unsupported` if a newer version wrote it.
@@ -79,7 +79,7 @@ impl fmt::Debug for SpanIndex {
 }
 
 impl SpanIndex {
-    /// Reads the index out of the file's first bytes, its footer and its trailer, and checks their common digest.
+    /// Parses the index from the file's header, footer and trailer, and checks their common digest.
     ///
     /// # Errors
     /// `Corrupted` or `Unsupported`.
@@ -108,7 +108,8 @@ impl SpanIndex {
             let block = parse_block(&mut decoder, offset)?;
             offset = block.bytes.end;
             rows = rows.saturating_add(block.rows.0);
-            // Versions of one key may go on in the next block, so equal first keys are legal.
+            // The versions of one key may continue in the next block, so equal first keys are
+            // valid.
             if blocks
                 .last()
                 .is_some_and(|last| last.first_key > block.first_key)
@@ -147,41 +148,41 @@ impl SpanIndex {
         })
     }
 
-    /// The blocks, in order.
+    /// Returns the blocks, in order.
     #[must_use]
     pub fn blocks(&self) -> &[Block] {
         &self.blocks
     }
 
-    /// Row versions in the file.
+    /// Returns the number of row versions in the file.
     #[must_use]
     pub fn rows(&self) -> RowCount {
         self.rows
     }
 
-    /// Bytes of keys and values before compression.
+    /// Returns the bytes of keys and values before compression.
     #[must_use]
     pub fn logical(&self) -> ByteCount {
         self.logical
     }
 
-    /// First and last key; `None` if the file is empty.
+    /// Returns the first and last key, or `None` if the file is empty.
     #[must_use]
     pub fn keys(&self) -> Option<&(Bytes, Bytes)> {
         self.keys.as_ref()
     }
 
-    /// Oldest and newest position; `None` if the file is empty.
+    /// Returns the oldest and newest position, or `None` if the file is empty.
     #[must_use]
     pub fn positions(&self) -> Option<(Position, Position)> {
         self.positions
     }
 
-    /// Which blocks may hold keys of a range, as indices into [`SpanIndex::blocks`].
+    /// Returns the blocks that may hold keys of a range, as indices into [`SpanIndex::blocks`].
     #[must_use]
     pub fn blocks_for(&self, range: &KeyRange) -> Range<usize> {
         let before = |key: &Bytes| self.blocks.partition_point(|block| block.first_key < *key);
-        // The block before may end with keys of the range.
+        // The previous block may end with keys of the range.
         let start = before(&range.start).saturating_sub(1);
         let end = if range.end.is_empty() {
             self.blocks.len()
@@ -191,10 +192,10 @@ impl SpanIndex {
         start..end.max(start)
     }
 
-    /// Checks and reads one block from its stored bytes.
+    /// Verifies and decodes one block from its stored bytes.
     ///
     /// # Errors
-    /// `Corrupted` if the bytes are not the block's.
+    /// `Corrupted` if the bytes do not match the block.
     pub fn decode(&self, block: &Block, stored: Bytes) -> Result<Vec<Entry>, Fault> {
         if checksum(&stored) != block.checksum {
             return Err(corrupted(WHAT, "the checksum of a block does not match"));

@@ -1,4 +1,4 @@
-//! Reading span files from anything that has bytes at offsets.
+//! Reads span files from any random-access source.
 
 use bytes::Bytes;
 use holdfast_types::{ByteCount, Digest, Fault, KeyRange};
@@ -19,7 +19,7 @@ impl<R: ReadAt> SpanFileReader<R> {
     /// Reads and checks the index.
     ///
     /// # Errors
-    /// `Corrupted`, `Unsupported`, or what the source failed with.
+    /// `Corrupted`, `Unsupported`, or the source's error.
     pub fn open(source: R) -> Result<Self, Fault> {
         let length = source.length();
         let tail_start = length
@@ -36,12 +36,13 @@ impl<R: ReadAt> SpanFileReader<R> {
         Ok(Self { source, index })
     }
 
-    /// The index.
+    /// Returns the index.
     pub fn index(&self) -> &SpanIndex {
         &self.index
     }
 
-    /// The row versions of a key range, one block at a time, each checked. After an error the iterator ends.
+    /// Reads and verifies the row versions of a key range, one block at a time. The iterator ends
+    /// after an error.
     pub fn read(&self, range: KeyRange) -> impl Iterator<Item = Result<Vec<Entry>, Fault>> + '_ {
         let mut failed = false;
         let blocks = self.index.blocks().get(self.index.blocks_for(&range));
@@ -65,7 +66,7 @@ impl<R: ReadAt> SpanFileReader<R> {
 }
 
 impl SpanFileReader<Bytes> {
-    /// Decodes a whole file and checks that everything its index claims is so.
+    /// Decodes a whole file and checks it against its index.
     ///
     /// # Errors
     /// `Corrupted` or `Unsupported`.

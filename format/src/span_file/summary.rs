@@ -1,4 +1,4 @@
-//! What a finished span file amounts to.
+//! The summary of a finished span file.
 
 use bytes::Bytes;
 use holdfast_types::{ByteCount, Digest, ObjectRef, Position, RowCount};
@@ -22,7 +22,7 @@ pub struct SpanFileSummary {
 }
 
 impl SpanFileSummary {
-    /// The file as checkpoints and manifests name it.
+    /// Returns the file's reference for checkpoints and manifests.
     #[must_use]
     pub fn object_ref(&self, name: impl Into<String>) -> ObjectRef {
         ObjectRef {
@@ -36,7 +36,7 @@ impl SpanFileSummary {
 }
 
 impl fmt::Debug for SpanFileSummary {
-    /// Keys never reach a log.
+    /// Omits the keys, so that they are never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SpanFileSummary")
             .field("length", &self.length.0)

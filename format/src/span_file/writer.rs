@@ -11,17 +11,17 @@ use crate::indexed_file::{Codec, checksum, compressor};
 use crate::wire::{Encoder, position_code, split_position};
 use crate::{MAX_KEY_LENGTH, MAX_VALUE_LENGTH};
 
-/// How a span file is written.
+/// Options for writing a span file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpanFileOptions {
-    /// zstd level 1 to 19; `None` stores blocks as they are.
+    /// The zstd level, 1 to 19; `None` stores blocks uncompressed.
     pub level: Option<i32>,
     /// Bytes after which a block is closed, before compression.
     pub block_size: usize,
 }
 
 impl Default for SpanFileOptions {
-    /// Level 1, blocks of 64 KiB: small enough to read one row's neighbourhood, large enough to compress.
+    /// Level 1 and 64 KiB blocks: small enough for point reads, large enough to compress well.
     fn default() -> Self {
         Self {
             level: Some(1),
@@ -30,14 +30,15 @@ impl Default for SpanFileOptions {
     }
 }
 
-/// Turns row versions in order into a span file, holding one block and what the caller has not taken yet.
+/// Writes sorted row versions as a span file. Buffers one block and the output that the caller has
+/// not taken.
 pub struct SpanFileWriter {
     options: SpanFileOptions,
     compressor: Option<zstd::bulk::Compressor<'static>>,
     block: BlockBuilder,
     ready: Vec<u8>,
     hasher: Hasher,
-    /// Empty until the first row says what positions the file has.
+    /// Empty until the first row determines the kind of position.
     header: Vec<u8>,
     kind: PositionKind,
     /// Bytes produced so far, taken or not.
@@ -62,10 +63,10 @@ impl fmt::Debug for SpanFileWriter {
 }
 
 impl SpanFileWriter {
-    /// An empty file.
+    /// Starts an empty file.
     ///
     /// # Errors
-    /// `InvalidArgument` if zstd refuses the level.
+    /// `InvalidArgument` if zstd rejects the level.
     pub fn new(options: SpanFileOptions) -> Result<Self, Fault> {
         Ok(Self {
             options,
@@ -86,11 +87,12 @@ impl SpanFileWriter {
         })
     }
 
-    /// Adds the next row version. Entries come in strict (key ascending, position descending) order, and their positions are of one
-    /// kind.
+    /// Adds the next row version. Entries must be in strict order (key ascending, position
+    /// descending), with one kind of position.
     ///
     /// # Errors
-    /// `Internal` if the order is broken or kinds are mixed, `InvalidArgument` if key or value exceed their limits; the file is unusable then.
+    /// `Internal` if the order is wrong or kinds are mixed, `InvalidArgument` if the key or value
+    /// is too long. The file is unusable after an error.
     pub fn push(&mut self, entry: &Entry) -> Result<(), Fault> {
         let value = entry.change.value().map(AsRef::as_ref);
         self.push_row(&entry.key, entry.position, value)
@@ -164,27 +166,27 @@ impl SpanFileWriter {
         Ok(())
     }
 
-    /// The bytes that are finished and were not taken yet; empty while a block is filling.
+    /// Takes the finished bytes that have not been taken yet. Empty while a block is filling.
     pub fn take(&mut self) -> Bytes {
         std::mem::take(&mut self.ready).into()
     }
 
-    /// Row versions pushed.
+    /// Returns the number of row versions pushed.
     #[must_use]
     pub fn rows(&self) -> RowCount {
         RowCount(self.rows)
     }
 
-    /// Bytes of the file that are finished, taken or not.
+    /// Returns the number of finished bytes, taken or not.
     #[must_use]
     pub fn stored(&self) -> ByteCount {
         ByteCount(self.written)
     }
 
-    /// Closes the file: the bytes that were not taken yet, and what the file amounts to.
+    /// Finishes the file. Returns the remaining bytes and the summary.
     ///
     /// # Errors
-    /// `Unsupported` if the index outgrew its limit: the part was far too large.
+    /// `Unsupported` if the index exceeds its limit, which means that the part was far too large.
     pub fn finish(mut self) -> Result<(Bytes, SpanFileSummary), Fault> {
         if self.header.is_empty() {
             self.start(PositionKind::Hlc)?;
@@ -255,12 +257,12 @@ impl SpanFileWriter {
                 )
             })?),
         };
-        // A block that does not shrink is stored as it is: reading it costs nothing then.
+        // Store a block uncompressed if it does not shrink, which makes reading it free.
         let (codec, stored) = match &compressed {
             Some(bytes) if bytes.len() < raw_length => (Codec::Zstd, bytes.as_slice()),
             _ => (Codec::Raw, self.block.bytes()),
         };
-        // Lengths fit: a block holds less than `block_size` bytes and one more row of bounded size.
+        // The lengths fit: a block holds less than `block_size` bytes plus one row of bounded size.
         self.index
             .u32(u32::try_from(stored.len()).unwrap_or(u32::MAX))
             .u32(u32::try_from(raw_length).unwrap_or(u32::MAX))

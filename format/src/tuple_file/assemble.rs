@@ -1,7 +1,7 @@
-//! Putting the columns of a block together into rows.
+//! Assembles the columns of a block into rows.
 //!
-//! Rows are made some hundreds at a time, so that what is being written stays in a processor's nearest caches, and column by column among these,
-//! so that what kind of column it is is asked once for all of them.
+//! Rows are built in tiles of a few hundred, so that the output stays in the nearest CPU caches. A
+//! tile is filled column by column, so that the column's kind is checked once per tile.
 
 use holdfast_types::Fault;
 
@@ -9,9 +9,9 @@ use super::decoder::{Column, FieldWidth};
 use super::shuffle::unshuffle;
 use super::{COUNT_LENGTH, FORM, LENGTH_LENGTH, NULL};
 
-/// Bytes of rows that are made at a time, about.
+/// The approximate size of a tile, in bytes.
 const TILE_SIZE: usize = 64 << 10;
-/// The most rows that are made at a time.
+/// The maximum number of rows in a tile.
 const TILE_ROWS: usize = 1024;
 
 /// How much of a column has been used.
@@ -23,7 +23,7 @@ struct ColumnOffset {
     bytes: usize,
 }
 
-/// The rows, and where each ends.
+/// Returns the rows and the end offset of each.
 pub(super) fn assemble(
     columns: &[Column],
     stored: &[u8],
@@ -72,12 +72,12 @@ pub(super) fn assemble(
     Ok((bytes, ends))
 }
 
-/// Lengths were checked against the index before: this cannot happen.
+/// Builds an error that cannot occur, because the lengths were already checked against the index.
 fn inconsistent() -> Fault {
     FORM.damaged("a block has another length than the index says")
 }
 
-/// Where each row ends.
+/// Returns the end offset of each row.
 fn ends_of(columns: &[Column], rows: usize) -> Vec<u32> {
     let fixed = columns.iter().fold(COUNT_LENGTH, |sum, column| {
         let field = match column.shape {
@@ -90,7 +90,7 @@ fn ends_of(columns: &[Column], rows: usize) -> Vec<u32> {
     for column in columns {
         if column.shape == FieldWidth::Varied {
             for (row, length) in ends.iter_mut().zip(&column.lengths) {
-                // No sum is beyond the length of the block, which is below 2^31.
+                // No sum exceeds the length of the block, which is below 2^31.
                 *row = row.wrapping_add(if *length == NULL { 0 } else { *length });
             }
         }
@@ -103,16 +103,17 @@ fn ends_of(columns: &[Column], rows: usize) -> Vec<u32> {
     ends
 }
 
-/// Rows that are being made, and for each of them where its next field goes.
+/// The rows being built, each with the offset of its next field.
 struct Tile<'a> {
     bytes: &'a mut [u8],
     cursors: &'a mut [u32],
-    /// Fields of a shuffled column, put together.
+    /// A buffer for the unshuffled fields of a column.
     values: &'a mut Vec<u8>,
 }
 
 impl Tile<'_> {
-    /// Writes a column's field into every row; `first` is the number of the first row. Whether everything was where it should be.
+    /// Writes a column's field into every row, starting at row number `first`. Returns whether all
+    /// accesses were in bounds.
     fn write(
         &mut self,
         column: &Column,
@@ -164,7 +165,7 @@ impl Tile<'_> {
     }
 }
 
-/// Writes a few bytes at every cursor, and moves it on.
+/// Writes `N` bytes at every cursor, and advances it.
 fn scatter<const N: usize>(
     bytes: &mut [u8],
     cursors: &mut [u32],
@@ -182,7 +183,7 @@ fn scatter<const N: usize>(
     is_sound
 }
 
-/// Fields of one width, with their lengths. Those of numbers and times are written as a whole.
+/// Writes fixed-width fields with their lengths. The widths of numbers and times have a fast path.
 fn write_fixed(bytes: &mut [u8], cursors: &mut [u32], values: &[u8], width: u32) -> bool {
     match width {
         1 => write_sized::<1, 5>(bytes, cursors, values),
@@ -203,7 +204,7 @@ fn write_fixed(bytes: &mut [u8], cursors: &mut [u32], values: &[u8], width: u32)
     }
 }
 
-/// Fields of `N` bytes; `SLOT` is that and the bytes of the length.
+/// Writes fields of `N` bytes. `SLOT` is `N` plus the length prefix.
 fn write_sized<const N: usize, const SLOT: usize>(
     bytes: &mut [u8],
     cursors: &mut [u32],
@@ -226,7 +227,7 @@ fn write_sized<const N: usize, const SLOT: usize>(
     is_sound
 }
 
-/// Fields of any lengths.
+/// Writes variable-length fields.
 fn write_varied(bytes: &mut [u8], cursors: &mut [u32], values: &[u8], lengths: &[u32]) -> bool {
     let mut is_sound = lengths.len() == cursors.len();
     let mut rest = values;
@@ -242,7 +243,7 @@ fn write_varied(bytes: &mut [u8], cursors: &mut [u32], values: &[u8], lengths: &
     is_sound
 }
 
-/// One field and its length, at the cursor, which is moved on.
+/// Writes one field and its length, and advances the cursor.
 #[inline]
 fn write_field(bytes: &mut [u8], cursor: &mut u32, value: &[u8], length: u32) -> bool {
     let at = *cursor as usize;
@@ -259,7 +260,8 @@ fn write_field(bytes: &mut [u8], cursor: &mut u32, value: &[u8], length: u32) ->
     }
 }
 
-/// Copies between slices of one length. Short fields, which most are, are copied without a call, in two halves that may overlap.
+/// Copies between slices of equal length. Most fields are short, and are copied inline as two
+/// halves that may overlap.
 #[inline]
 fn copy(to: &mut [u8], from: &[u8]) {
     fn ends<const N: usize>(to: &mut [u8], from: &[u8]) {

@@ -1,4 +1,4 @@
-//! One column of a block on its way into the file.
+//! Builds and writes one column of a block.
 
 use holdfast_types::Fault;
 
@@ -10,23 +10,24 @@ use super::words::{self, Trial, Words};
 use super::{LENGTH_LENGTH, MAX_SHUFFLED_WIDTH, NULL, head};
 use crate::wire::Encoder;
 
-/// Bytes up to which a field is copied in one go, without asking how long it is.
+/// Fields up to this many bytes are copied with one fixed-size copy.
 const SHORT: usize = 32;
 
 /// Fields of one column.
 #[derive(Debug, Default)]
 pub(super) struct ColumnBuilder {
-    /// One for each row, [`NULL`] for none.
+    /// The field length of each row, or [`NULL`].
     lengths: Vec<u32>,
-    /// The fields that are not null, one after another.
+    /// The non-null fields, concatenated.
     data: Vec<u8>,
-    /// Whether they are shorter by their words, once that was tried: rows of one relation are alike.
+    /// Whether word encoding is shorter. It is tested once, because the rows of a relation are
+    /// similar.
     is_by_words: Option<bool>,
-    /// The words of the block before.
+    /// The word list of the previous block.
     list: WordList,
 }
 
-/// What is used anew by every column.
+/// Buffers that all columns reuse.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     lengths: Vec<u32>,
@@ -36,7 +37,7 @@ pub(super) struct Scratch {
     words: Words,
 }
 
-/// What the lengths of a column are like.
+/// Statistics of a column's field lengths.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Lengths {
     pub(super) nulls: usize,
@@ -45,7 +46,8 @@ pub(super) struct Lengths {
 }
 
 impl ColumnBuilder {
-    /// Takes the column's field off the rest of a row; `None`, and nothing is taken, if it is not whole.
+    /// Consumes this column's field and returns the rest of the row. Returns `None` and consumes
+    /// nothing if the field is incomplete.
     pub(super) fn take<'a>(&mut self, row: &'a [u8]) -> Option<&'a [u8]> {
         let (length, rest) = row.split_first_chunk::<LENGTH_LENGTH>()?;
         let length = u32::from_be_bytes(*length);
@@ -55,7 +57,7 @@ impl ColumnBuilder {
         }
         let (field, after) = rest.split_at_checked(length as usize)?;
         match (field.len(), rest.first_chunk::<SHORT>()) {
-            // Copying a fixed number of bytes and forgetting some is cheaper than a call for each field.
+            // A fixed-size copy and a truncation are cheaper than a call for each field.
             (0..=SHORT, Some(chunk)) => {
                 let end = self.data.len().saturating_add(field.len());
                 self.data.extend_from_slice(chunk);
@@ -67,7 +69,7 @@ impl ColumnBuilder {
         Some(after)
     }
 
-    /// Forgets the last field.
+    /// Removes the last field.
     pub(super) fn untake(&mut self) {
         if let Some(length) = self.lengths.pop()
             && length != NULL
@@ -77,7 +79,8 @@ impl ColumnBuilder {
         }
     }
 
-    /// Makes the builder ready for the next block. Buffers are kept, unless a row was so long that they are out of the ordinary.
+    /// Resets the builder for the next block. Keeps the buffers, unless a long row grew them beyond
+    /// `ordinary` bytes.
     pub(super) fn clear(&mut self, ordinary: usize) {
         self.lengths.clear();
         self.data.clear();
@@ -86,7 +89,7 @@ impl ColumnBuilder {
         }
     }
 
-    /// The fields that are not null.
+    /// Returns the non-null fields.
     pub(super) fn fields(&self) -> impl Iterator<Item = &[u8]> {
         let present = self.lengths.iter().filter(|length| **length != NULL);
         let mut rest = self.data.as_slice();
@@ -97,17 +100,17 @@ impl ColumnBuilder {
         })
     }
 
-    /// How many those are.
+    /// Returns the number of non-null fields.
     pub(super) fn present(&self, found: Lengths) -> usize {
         self.lengths.len().saturating_sub(found.nulls)
     }
 
-    /// The same, one after another.
+    /// Returns the non-null fields, concatenated.
     pub(super) fn data(&self) -> &[u8] {
         &self.data
     }
 
-    /// Writes which rows are null.
+    /// Writes the null bitmap.
     pub(super) fn write_nulls(
         &self,
         compressor: Option<&mut Compressor>,
@@ -127,14 +130,14 @@ impl ColumnBuilder {
         for length in &self.lengths {
             found.nulls = found.nulls.wrapping_add(usize::from(*length == NULL));
             found.shortest = found.shortest.min(*length);
-            // A null becomes 0, and so is never the longest.
+            // A null wraps to 0, so it is never the longest.
             found.longest = found.longest.max(length.wrapping_add(1));
         }
         found.longest = found.longest.saturating_sub(1);
         found
     }
 
-    /// Writes the column: its head, its one length if there is one, and its streams.
+    /// Writes the column: its head, its fixed width if it has one, and its streams.
     pub(super) fn write(
         &mut self,
         compressor: &mut Option<Compressor>,
@@ -146,7 +149,7 @@ impl ColumnBuilder {
             stored.push(head::ALL_NULL);
             return Ok(());
         }
-        // A file without compression is as version 1 has it, and as quick to write.
+        // An uncompressed file skips recoding, so it stays in version 1 and is as fast to write.
         if let Some(some) = compressor
             && recoded::write(self, found, some, scratch, stored)?
         {
@@ -211,7 +214,7 @@ impl ColumnBuilder {
         }
     }
 
-    /// Whether the fields are stored by their words.
+    /// Returns whether to store the fields with word encoding.
     fn is_by_words(
         &mut self,
         texture: StreamKind,
@@ -233,7 +236,8 @@ impl ColumnBuilder {
     }
 }
 
-/// How the lengths are written: 0 if they are all one, otherwise by how many bytes the longest takes.
+/// Returns the length encoding: 0 if all lengths are equal, otherwise a code for the bytes that the
+/// longest needs.
 const fn size_code(is_constant: bool, longest: u32) -> u8 {
     match longest {
         _ if is_constant => 0,
@@ -243,7 +247,7 @@ const fn size_code(is_constant: bool, longest: u32) -> u8 {
     }
 }
 
-/// A bit for each row, the lowest first, set if the row is null.
+/// Builds the null bitmap: one bit per row, lowest first, set for null.
 fn bitmap(lengths: &[u32], bytes: &mut Vec<u8>) {
     bytes.clear();
     bytes.extend(lengths.chunks(8).map(|rows| {
@@ -254,7 +258,7 @@ fn bitmap(lengths: &[u32], bytes: &mut Vec<u8>) {
     }));
 }
 
-/// The lengths as bytes: all lowest bytes, then all second ones, and so on.
+/// Splits the lengths into byte planes: all lowest bytes, then all second bytes, and so on.
 fn planes_of(lengths: &[u32], size: u8, bytes: &mut Vec<u8>) {
     bytes.clear();
     let shifts: &[u32] = match size {

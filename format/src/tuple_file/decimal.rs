@@ -1,27 +1,28 @@
-//! Decimal numbers as PostgreSQL's `numeric` has them in binary: four `i16` (digits, weight, sign, scale), then digits to the base 10,000, big endian. Those
-//! of one scale are whole numbers of its last place.
+//! PostgreSQL's binary `numeric` format: four `i16` (digits, weight, sign, scale), then big-endian
+//! digits in base 10,000. Decimals of one scale convert to integer multiples of their last place.
 
 /// Bytes before the digits.
 const HEAD: usize = 8;
 /// The base of the digits.
 const BASE: i64 = 10_000;
-/// Places of a digit.
+/// Decimal places per digit.
 const PLACES: u16 = 4;
-/// The sign of a negative number; that of others is 0. Further ones are infinities and no number at all.
+/// The sign of a negative number. Other numbers have 0, and further values mean infinity or NaN.
 const NEGATIVE: u16 = 0x4000;
 /// The largest scale: 10^18 is the highest power of ten in 64 bits.
 pub(super) const MAX_SCALE: u16 = 18;
-/// The longest decimal that is made of a number: 19 places before and behind the point, and what a digit takes beyond them.
+/// The maximum number of digits for an integer: 19 places in total, plus padding to whole digits.
 const MAX_DIGITS: usize = 8;
 
-/// The scale of a decimal, if it is one.
+/// Returns the scale of a field, if it is a decimal.
 pub(super) fn scale_of(field: &[u8]) -> Option<u16> {
     let ([digits, _, _, scale], rest) = head_of(field)?;
     let is_whole = rest.len() == usize::from(digits).checked_mul(2)?;
     (is_whole && scale <= MAX_SCALE).then_some(scale)
 }
 
-/// The whole number that a decimal of this scale is; `None` if it is none that [`write`] spells the same.
+/// Converts a decimal of this scale to an integer. Returns `None` unless [`write`] would reproduce
+/// the same bytes.
 pub(super) fn parse(field: &[u8], scale: u16) -> Option<i64> {
     let ([count, weight, sign, own_scale], rest) = head_of(field)?;
     let (digits, odd) = rest.as_chunks::<2>();
@@ -42,7 +43,7 @@ pub(super) fn parse(field: &[u8], scale: u16) -> Option<i64> {
         }
         number = number.checked_mul(BASE)?.checked_add(digit)?;
     }
-    // Places behind the point that the digits reach, below zero if they end before it.
+    // The number of decimal places that the digits reach; negative if they end before the point.
     let behind = i64::from(count)
         .checked_sub(1)?
         .checked_sub(i64::from(weight as i16))?
@@ -61,14 +62,14 @@ pub(super) fn parse(field: &[u8], scale: u16) -> Option<i64> {
     })
 }
 
-/// Appends the decimal of this scale that a number is.
+/// Appends an integer as a decimal of this scale.
 pub(super) fn write(number: i64, scale: u16, fields: &mut Vec<u8>) {
     let behind = scale.div_ceil(PLACES);
     let padding = behind.wrapping_mul(PLACES).wrapping_sub(scale);
     let padded =
         u128::from(number.unsigned_abs()).wrapping_mul(10u128.wrapping_pow(u32::from(padding)));
     let mut digits = [0u16; MAX_DIGITS];
-    // Most numbers are short, and their division is much quicker.
+    // Most numbers fit in 64 bits, where division is much faster.
     match u64::try_from(padded) {
         Ok(mut rest) => {
             for digit in digits.iter_mut().rev() {
@@ -149,12 +150,13 @@ mod tests {
             // NaN and the infinities.
             &[0, 0, 0xc000, 0][..],
             &[0, 0, 0xd000, 0],
-            // Zero with a sign or a weight; zeros in front and behind.
+            // Zero with a sign or a weight; leading and trailing zero digits.
             &[0, 0, NEGATIVE, 2],
             &[0, 1, 0, 2],
             &[2, 1, 0, 2, 0, 5],
             &[2, 1, 0, 2, 5, 0],
-            // A digit beyond the base; places behind the scale; another scale; another count.
+            // A digit beyond the base; more places than the scale; a different scale; a wrong
+            // count.
             &[1, 0, 0, 2, 10_000],
             &[2, 0, 0, 2, 1, 1],
             &[1, 0, 0, 3, 1],
@@ -174,7 +176,7 @@ mod tests {
             let number = number >> shift;
             let mut field = Vec::new();
             write(number, scale, &mut field);
-            // Digits reach behind the scale, and may leave 64 bits; whatever is taken comes back.
+            // Padding to whole digits may overflow 64 bits. Any value that parses must round-trip.
             if let Some(back) = parse(&field, scale) {
                 prop_assert_eq!(back, number);
             } else {

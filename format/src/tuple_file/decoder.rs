@@ -1,4 +1,4 @@
-//! Reading one block: checking and decompressing its columns.
+//! Verifies and decompresses the columns of one block.
 
 use bytes::Bytes;
 use holdfast_types::Fault;
@@ -15,10 +15,11 @@ use super::{
 use crate::indexed_file::checksum;
 use crate::wire::Decoder;
 
-/// Reads blocks of tuple files, one at a time. Its buffers are kept from block to block, so one decoder for many blocks is faster
-/// than one for each.
+/// Decodes blocks of tuple files, one at a time. It reuses its buffers, so use one decoder for many
+/// blocks.
 ///
-/// Memory: a block as columns and as rows, besides the stored bytes. Columns that did not shrink are read where they lie.
+/// Besides the stored bytes, it holds one block in memory as columns and as rows. Uncompressed
+/// columns are read in place.
 #[derive(Default)]
 pub struct TupleDecoder {
     zstd: Option<zstd::bulk::Decompressor<'static>>,
@@ -28,7 +29,7 @@ pub struct TupleDecoder {
 }
 
 impl fmt::Debug for TupleDecoder {
-    /// Rows never reach a log.
+    /// Omits the rows, so that they are never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TupleDecoder").finish_non_exhaustive()
     }
@@ -40,7 +41,7 @@ pub(super) enum FieldWidth {
     /// All null.
     #[default]
     Null,
-    /// None null, all of one length.
+    /// No nulls, and all fields have this length.
     Fixed(u32),
     /// Anything else: there is a length for each row.
     Varied,
@@ -50,18 +51,18 @@ pub(super) enum FieldWidth {
 #[derive(Debug, Default)]
 pub(super) struct Column {
     pub(super) shape: FieldWidth,
-    /// Of a varied column: one for each row, [`NULL`] for none.
+    /// For a varied column, the field length of each row, or [`NULL`].
     pub(super) lengths: Vec<u32>,
-    /// The width of shuffled fields; 0 if they are as they are.
+    /// The width of shuffled fields; 0 if they are not shuffled.
     pub(super) shuffled: u32,
-    /// Where the fields lie in the stored bytes, if they do.
+    /// The range of the fields in the stored bytes, if they can be read in place.
     pub(super) in_place: Option<Range<usize>>,
-    /// The fields, if they do not.
+    /// The fields, if they cannot be read in place.
     pub(super) unpacked: Vec<u8>,
 }
 
 impl Column {
-    /// The fields that are not null, one after another or shuffled.
+    /// Returns the non-null fields, concatenated or shuffled.
     pub(super) fn data<'a>(&'a self, stored: &'a [u8]) -> &'a [u8] {
         match &self.in_place {
             Some(range) => stored.get(range.clone()).unwrap_or_default(),
@@ -71,10 +72,10 @@ impl Column {
 }
 
 impl TupleIndex {
-    /// Checks and reads one block from its stored bytes.
+    /// Verifies and decodes one block from its stored bytes.
     ///
     /// # Errors
-    /// `Corrupted` if the bytes are not the block's.
+    /// `Corrupted` if the bytes do not match the block.
     pub fn decode(
         &self,
         block: &TupleBlock,
@@ -84,7 +85,7 @@ impl TupleIndex {
         if checksum(stored) != block.checksum {
             return Err(FORM.damaged("the checksum of a block does not match"));
         }
-        // The index is checked: both fit.
+        // The index was validated, so both values fit.
         let rows = usize::try_from(block.rows.0).unwrap_or(0);
         let logical = usize::try_from(block.logical.0).unwrap_or(0);
         let mut budget = block
@@ -116,8 +117,8 @@ impl TupleIndex {
 }
 
 impl TupleDecoder {
-    /// Reads one column from `at` on. `budget` is what the fields of this and all later columns may amount to: nothing is allocated beyond
-    /// it.
+    /// Reads one column, starting at `at`. `budget` limits the total bytes of this and all later
+    /// columns, and with it the allocations.
     fn column(
         &mut self,
         number: usize,
@@ -224,7 +225,7 @@ impl TupleDecoder {
         Ok(())
     }
 
-    /// Gives up buffers that are out of the ordinary, because a row was very long.
+    /// Frees buffers that a very long row made unusually large.
     fn forget(&mut self) {
         for column in &mut self.columns {
             if column.unpacked.capacity() > BLOCK_SIZE.saturating_mul(2) {
@@ -234,7 +235,7 @@ impl TupleDecoder {
     }
 }
 
-/// The stored bytes of a block, taken one after another.
+/// A cursor over the stored bytes of a block.
 pub(super) struct BlockInput<'a> {
     zstd: &'a mut Option<zstd::bulk::Decompressor<'static>>,
     stored: &'a [u8],
@@ -255,7 +256,7 @@ impl<'a> BlockInput<'a> {
         Decoder::new(self.stored.get(*self.at..).unwrap_or_default(), FORM.what)
     }
 
-    /// Takes fields off the front.
+    /// Consumes fields from the front.
     pub(super) fn take<T>(
         &mut self,
         of: impl FnOnce(&mut Decoder<'a>) -> Result<T, Fault>,
@@ -270,7 +271,7 @@ impl<'a> BlockInput<'a> {
         self.take(Decoder::u8)
     }
 
-    /// The one length of all fields.
+    /// Reads the fixed width of the fields.
     fn width(&mut self) -> Result<u32, Fault> {
         match u32::try_from(self.take(Decoder::varint)?) {
             Ok(width) if width != NULL => Ok(width),
@@ -278,8 +279,8 @@ impl<'a> BlockInput<'a> {
         }
     }
 
-    /// The next stream, which has so many bytes: decompressed into the buffer, or where it lies if it is not compressed. A stream without bytes
-    /// is not there.
+    /// Reads the next stream, of `length` bytes. Decompresses it into the buffer, or returns its
+    /// range if it is uncompressed. Empty streams are not stored.
     fn fill_or_point(
         &mut self,
         length: usize,
@@ -303,7 +304,7 @@ impl<'a> BlockInput<'a> {
             *self.at = end;
             return Ok(Some(start..end));
         }
-        // The frame says how long its content is; only then is there memory for it.
+        // Check the frame's content size before allocating for it.
         let claimed = zstd::zstd_safe::get_frame_content_size(bytes);
         if !matches!(claimed, Ok(Some(claimed)) if claimed == length as u64) {
             return Err(FORM.damaged("a stream has another length than its column"));
@@ -321,7 +322,7 @@ impl<'a> BlockInput<'a> {
         Ok(None)
     }
 
-    /// The next stream, in the buffer.
+    /// Reads the next stream into the buffer.
     pub(super) fn fill(&mut self, length: usize, buffer: &mut Vec<u8>) -> Result<(), Fault> {
         if let Some(range) = self.fill_or_point(length, buffer)? {
             buffer.extend_from_slice(self.stored.get(range).unwrap_or_default());
@@ -334,7 +335,8 @@ fn refuse() -> Fault {
     FORM.damaged("a stream cannot be decompressed")
 }
 
-/// Makes a length for each row, [`NULL`] where the bitmap says so and 0 elsewhere, and counts the latter.
+/// Expands the bitmap into a length for each row, [`NULL`] or 0. Returns the number of non-null
+/// rows.
 fn mark_nulls(bitmap: &[u8], rows: usize, lengths: &mut Vec<u32>) -> Result<usize, Fault> {
     let bits = |byte: &u8| {
         let byte = *byte;
@@ -351,8 +353,8 @@ fn mark_nulls(bitmap: &[u8], rows: usize, lengths: &mut Vec<u32>) -> Result<usiz
     Ok(lengths.iter().filter(|length| **length != NULL).count())
 }
 
-/// Fills in the lengths of the rows that are not null, and adds them up. The stream has all lowest bytes first, then all second ones, and so
-/// on.
+/// Fills in the lengths of the non-null rows and returns their sum. The stream has all lowest bytes
+/// first, then all second bytes, and so on.
 fn fill_lengths(stream: &[u8], present: usize, lengths: &mut [u32]) -> Result<usize, Fault> {
     let is_dense = lengths.len() == present;
     let mut planes = stream.chunks_exact(present.max(1));
@@ -364,7 +366,7 @@ fn fill_lengths(stream: &[u8], present: usize, lengths: &mut [u32]) -> Result<us
                 *length |= u32::from(*byte) << (shift & 31);
             }
         } else if !lane.is_empty() {
-            // A length of four bytes could turn into the sign of a null here; the sum below is then beyond every budget.
+            // A four-byte length could equal the null marker here. The checks below reject that.
             let mut bytes = lane.iter();
             let given = lengths.iter_mut().filter(|length| **length != NULL);
             for (length, byte) in given.zip(bytes.by_ref()) {

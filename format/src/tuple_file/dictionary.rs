@@ -1,24 +1,26 @@
-//! Columns of few different values: each once, and for every row which one it is.
+//! Dictionary encoding for columns with few distinct values: each value once, and an index per row.
 
-/// The most different values: their numbers fit into a byte.
+/// The maximum number of distinct values, so that an index fits in a byte.
 pub(super) const MAX_ENTRIES: usize = 256;
-/// The longest value that is looked up. Long ones are seldom few, and compression finds them again.
+/// The maximum length of a value. Long values are rarely few, and compression finds their repeats
+/// anyway.
 const MAX_LENGTH: usize = 32;
-/// The longest value that a reader takes.
+/// The maximum value length that a reader accepts.
 pub(super) const MAX_READ_LENGTH: usize = 255;
-/// Rows for each different value that there must at least be.
+/// The minimum number of rows per distinct value.
 const LEAST_REPEATED: usize = 4;
-/// Places in the table, some for each entry.
+/// The number of hash table slots, several per entry.
 const TABLE: usize = 1024;
 
-/// Finds the different values of a column.
+/// The distinct values of a column.
 #[derive(Debug, Default)]
 pub(super) struct Dictionary<'a> {
     pub(super) entries: Vec<&'a [u8]>,
 }
 
 impl<'a> Dictionary<'a> {
-    /// The values of so many rows, in the order in which they first come, and their numbers in `indices`; `None` if they are too many or too long for that.
+    /// Collects the distinct values in order of first occurrence, and writes each row's index to
+    /// `indices`. Returns `None` if they are too many or too long.
     pub(super) fn of(
         fields: impl Iterator<Item = &'a [u8]>,
         rows: usize,
@@ -27,7 +29,7 @@ impl<'a> Dictionary<'a> {
         indices.clear();
         let most = (rows / LEAST_REPEATED).min(MAX_ENTRIES);
         let mut entries: Vec<&[u8]> = Vec::new();
-        // The number after that of the entry; 0 is a free place.
+        // A slot holds the entry's index plus one; 0 is a free slot.
         let mut table = [0u16; TABLE];
         for field in fields {
             let mut place = hash(field);

@@ -1,4 +1,4 @@
-//! The index of a tuple file: parsed out of header, footer and trailer, however these were fetched.
+//! The index of a tuple file, parsed from its header, footer and trailer. The caller fetches them.
 
 use holdfast_types::{ByteCount, Fault, RowCount};
 use std::fmt;
@@ -18,7 +18,7 @@ pub struct TupleBlock {
     pub bytes: Range<u64>,
     /// Rows in it.
     pub rows: RowCount,
-    /// Bytes of its rows as COPY has them.
+    /// The length of its rows in COPY format.
     pub logical: ByteCount,
     pub(super) checksum: [u8; 16],
 }
@@ -29,7 +29,7 @@ impl fmt::Debug for TupleBlock {
     }
 }
 
-/// The trailer of a tuple file: where the footer is.
+/// The trailer of a tuple file, which locates the footer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TupleTail {
     /// The footer's bytes in the file.
@@ -43,8 +43,8 @@ impl TupleTail {
     /// Length of the trailer, which ends the file.
     pub const TRAILER_LENGTH: u64 = TRAILER_LENGTH;
 
-    /// Reads the trailer: the last [`TupleTail::TRAILER_LENGTH`] bytes of `tail`, which are the last of a file of `length`
-    /// bytes.
+    /// Parses the trailer from the last [`TupleTail::TRAILER_LENGTH`] bytes of `tail`, the end of a
+    /// file of `length` bytes.
     ///
     /// # Errors
     /// `Corrupted` if there is no trailer, `Unsupported` if a newer version wrote it.
@@ -68,7 +68,7 @@ pub struct TupleIndex {
 }
 
 impl TupleIndex {
-    /// Reads the index out of the file's first bytes, its footer and its trailer, and checks their common digest.
+    /// Parses the index from the file's header, footer and trailer, and checks their common digest.
     ///
     /// # Errors
     /// `Corrupted` or `Unsupported`.
@@ -106,37 +106,37 @@ impl TupleIndex {
         })
     }
 
-    /// Whether its columns may be recoded.
+    /// Returns whether the file's version allows recoded columns.
     pub(super) fn can_recode(&self) -> bool {
         self.version >= VERSION
     }
 
-    /// Columns of every row.
+    /// Returns the number of columns.
     #[must_use]
     pub fn columns(&self) -> u16 {
         self.columns
     }
 
-    /// The blocks, in order.
+    /// Returns the blocks, in order.
     #[must_use]
     pub fn blocks(&self) -> &[TupleBlock] {
         &self.blocks
     }
 
-    /// Rows in the file.
+    /// Returns the number of rows in the file.
     #[must_use]
     pub fn rows(&self) -> RowCount {
         self.rows
     }
 
-    /// Bytes of the rows as COPY has them.
+    /// Returns the length of the rows in COPY format.
     #[must_use]
     pub fn logical(&self) -> ByteCount {
         self.logical
     }
 }
 
-/// The bytes of so many rows that have no fields but nulls: none takes less.
+/// Returns the minimum length of `rows` rows, which is reached when all fields are null.
 pub(super) fn least_length(rows: u64, columns: u16) -> u64 {
     let row = u64::from(columns)
         .saturating_mul(LENGTH_LENGTH as u64)

@@ -1,16 +1,18 @@
-//! Numbers of a column in as few bytes as they need: less the smallest, divided by what divides them all, and as differences where these are
-//! smaller. Times of a clock that ticks in milliseconds, and numbers that count up, lose most of their bytes so.
+//! Packs a column's numbers into as few bytes as possible: subtracts the minimum, divides by the
+//! greatest common divisor, and stores deltas if they are smaller. This removes most bytes of
+//! counters and of timestamps with millisecond resolution.
 
 use holdfast_types::Fault;
 
 use super::FORM;
 use crate::wire::{Decoder, Encoder};
 
-/// The bit of the form that says that differences are stored. The lower ones are the bytes of each.
+/// The bit of the form byte that marks deltas. The lower bits hold the bytes per number.
 const DELTA: u8 = 1 << 4;
-/// The most bytes of a packed number.
+/// The maximum size of a packed number, in bytes.
 const MAX_SIZE: u8 = 8;
-/// Bits that a number must be shorter by as a difference: differences of random numbers are about as long as they are.
+/// The bits that deltas must save per number. Deltas of random numbers are about as long as the
+/// numbers.
 const LEAST_GAIN: u64 = 2;
 
 /// How the numbers of a column are packed.
@@ -19,7 +21,7 @@ pub(super) struct Packing {
     base: u64,
     step: u64,
     is_delta: bool,
-    /// Bytes of each.
+    /// Bytes per number.
     size: u8,
 }
 
@@ -61,12 +63,12 @@ impl Packing {
         }
     }
 
-    /// Whether this is more than leaving out bytes that are all the same, which compression does as well.
+    /// Returns whether packing does more than drop constant bytes, which compression does too.
     pub(super) fn is_gain(self) -> bool {
         self.is_delta || self.step > 1
     }
 
-    /// The first bytes of all packed numbers, the lowest ones, then the second ones, and so on.
+    /// Splits packed numbers into byte planes: all lowest bytes, then all second bytes, and so on.
     pub(super) fn planes(self, packed: &[u64], planes: &mut Vec<u8>) {
         planes.clear();
         for byte in 0..u32::from(self.size) {
@@ -94,12 +96,12 @@ impl Packing {
         Ok(packing)
     }
 
-    /// The length of the planes of so many numbers.
+    /// Returns the length of the planes of `count` numbers.
     pub(super) fn length(self, count: usize) -> usize {
         count.saturating_mul(usize::from(self.size))
     }
 
-    /// The numbers, as signed ones, from planes of that length.
+    /// Unpacks `count` signed numbers from their planes.
     pub(super) fn unpack(self, planes: &[u8], count: usize, numbers: &mut Vec<u64>) {
         numbers.clear();
         numbers.resize(count, 0);
@@ -120,7 +122,7 @@ impl Packing {
     }
 }
 
-/// The greatest number that divides all distances from the smallest.
+/// Returns the greatest common divisor of all offsets from `base`.
 fn step_of(numbers: &[u64], base: u64) -> u64 {
     let mut step = 0u64;
     for number in numbers {
@@ -128,7 +130,7 @@ fn step_of(numbers: &[u64], base: u64) -> u64 {
         if step == 1 {
             return 1;
         }
-        // The first distance is its own divisor.
+        // While `step` is 0, the first non-zero offset becomes the divisor.
         if above.checked_rem(step).unwrap_or(above) != 0 {
             step = common_divisor(above, step);
         }

@@ -1,4 +1,4 @@
-//! Reading tuple files from anything that has bytes at offsets.
+//! Reads tuple files from any random-access source.
 
 use bytes::Bytes;
 use holdfast_types::{ByteCount, Digest, Fault};
@@ -17,7 +17,7 @@ impl<R: ReadAt> TupleFileReader<R> {
     /// Reads and checks the index.
     ///
     /// # Errors
-    /// `Corrupted`, `Unsupported`, or what the source failed with.
+    /// `Corrupted`, `Unsupported`, or the source's error.
     pub fn open(source: R) -> Result<Self, Fault> {
         let length = source.length();
         let tail_start = length
@@ -32,12 +32,12 @@ impl<R: ReadAt> TupleFileReader<R> {
         Ok(Self { source, index })
     }
 
-    /// The index.
+    /// Returns the index.
     pub fn index(&self) -> &TupleIndex {
         &self.index
     }
 
-    /// The rows, one block at a time, each checked. After an error the iterator ends.
+    /// Reads and verifies the rows, one block at a time. The iterator ends after an error.
     pub fn read(&self) -> impl Iterator<Item = Result<TupleRows, Fault>> + '_ {
         let mut failed = false;
         let mut decoder = TupleDecoder::default();
@@ -57,13 +57,13 @@ impl<R: ReadAt> TupleFileReader<R> {
 }
 
 impl TupleFileReader<Bytes> {
-    /// Decodes a whole file and checks that everything its index claims is so.
+    /// Decodes a whole file and checks it against its index.
     ///
     /// # Errors
     /// `Corrupted` or `Unsupported`.
     pub fn check(file: &Bytes) -> Result<TupleFileSummary, Fault> {
         let reader = Self::open(file.clone())?;
-        // A block that is read is as long, and has as many rows, as the index says.
+        // Reading a block checks its length and row count against the index.
         reader.read().try_for_each(|rows| rows.map(|_| ()))?;
         Ok(TupleFileSummary {
             length: ByteCount(file.len() as u64),

@@ -1,5 +1,5 @@
-//! Columns whose fields are stored as something shorter that says the same: numbers, decimals, and few different values. Whatever cannot be told again byte by
-//! byte is stored as it is.
+//! Shorter encodings for columns of numbers, decimals or few distinct values. A column that cannot
+//! be reproduced byte for byte is not recoded.
 
 use holdfast_types::Fault;
 
@@ -12,17 +12,17 @@ use super::streams::{Compressor, StreamKind, write_stream};
 use super::{FORM, NULL, head};
 use crate::wire::Encoder;
 
-/// Rows below which a column is not worth it.
+/// The minimum number of rows that makes recoding worthwhile.
 const LEAST_ROWS: usize = 16;
 
 /// How the fields of a column are recoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Recoding {
-    /// As numbers: whole ones and times, of four or eight bytes.
+    /// Integers and times of four or eight bytes, as packed numbers.
     Numbers,
-    /// As numbers: decimals of one scale.
+    /// Decimals of one scale, as packed numbers.
     Decimals,
-    /// As places in a list of all different values.
+    /// Indices into a list of the distinct values.
     Dictionary,
 }
 
@@ -36,7 +36,7 @@ impl Recoding {
         way << head::RECODED_SHIFT
     }
 
-    /// What the head of a column says; `None` if it is not recoded.
+    /// Returns the recoding in a column's head byte, if any.
     pub(super) const fn of(code: u8) -> Option<Self> {
         match (code & head::RECODED) >> head::RECODED_SHIFT {
             1 => Some(Self::Numbers),
@@ -47,7 +47,7 @@ impl Recoding {
     }
 }
 
-/// Writes the column, if it is worth it; otherwise gives `false`, and nothing is written.
+/// Writes the column recoded. Returns `false` and writes nothing if that is not worthwhile.
 pub(super) fn write(
     column: &ColumnBuilder,
     found: Lengths,
@@ -56,7 +56,7 @@ pub(super) fn write(
     stored: &mut Vec<u8>,
 ) -> Result<bool, Fault> {
     let rows = column.present(found);
-    // Flags and the smallest numbers are bytes already.
+    // Flags and the smallest integers are short enough already.
     if rows < LEAST_ROWS || (found.shortest == found.longest && found.longest < 3) {
         return Ok(false);
     }
@@ -99,7 +99,7 @@ pub(super) fn write(
     Ok(true)
 }
 
-/// The numbers that the fields are, and their width or their scale.
+/// Converts the fields to numbers. Returns the recoding, and their width or scale.
 fn numbers(
     column: &ColumnBuilder,
     found: Lengths,
@@ -129,8 +129,9 @@ fn numbers(
     Some((recoding, u64::from(found.longest)))
 }
 
-/// Reads the column's fields: what follows the bits of its nulls. `rows` are all, `present` those that are not null and have a length of 0 if others have
-/// one; `budget` is the most bytes that the fields may amount to. Gives those that they do.
+/// Reads the column's fields, which follow its null bitmap, and returns their total length. `rows`
+/// counts all rows and `present` the non-null ones. If there are nulls, the non-null rows have
+/// length 0 on entry. `budget` is the maximum total length.
 pub(super) fn read(
     (recoding, argument): (Recoding, u64),
     source: &mut BlockInput<'_>,
@@ -223,7 +224,7 @@ fn read_dictionary(
     Ok(total)
 }
 
-/// Says how long the fields are that are not null: those of one length, or each.
+/// Sets the lengths of the non-null fields. `lengths` holds one length for all, or one for each.
 fn set_lengths(column: &mut Column, lengths: &[u32], (rows, present): (usize, usize)) {
     if let ([length], true) = (lengths, rows == present) {
         column.shape = FieldWidth::Fixed(*length);

@@ -1,4 +1,4 @@
-//! The rows of a block, as binary COPY has them.
+//! The rows of a block, in binary COPY format.
 
 use bytes::Bytes;
 use holdfast_types::RowCount;
@@ -7,11 +7,12 @@ use std::ops::Range;
 
 use super::{COUNT_LENGTH, LENGTH_LENGTH, NULL};
 
-/// Rows of one block, one after another, ready to be sent to a `COPY … FROM STDIN (FORMAT binary)` between its header and its trailer.
+/// Rows of one block, one after another, ready to be sent to a `COPY … FROM STDIN (FORMAT binary)`
+/// between its header and its trailer.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TupleRows {
     bytes: Bytes,
-    /// Where each row ends.
+    /// The end offset of each row.
     ends: Vec<u32>,
 }
 
@@ -20,19 +21,19 @@ impl TupleRows {
         Self { bytes, ends }
     }
 
-    /// All rows.
+    /// Returns the bytes of all rows.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// How many there are.
+    /// Returns the number of rows.
     #[must_use]
     pub fn count(&self) -> RowCount {
         RowCount(self.ends.len() as u64)
     }
 
-    /// Where each row lies in [`TupleRows::bytes`], in order.
+    /// Returns the range of each row in [`TupleRows::bytes`], in order.
     pub fn ranges(&self) -> impl Iterator<Item = Range<usize>> + '_ {
         let mut start = 0;
         self.ends.iter().map(move |end| {
@@ -42,7 +43,7 @@ impl TupleRows {
         })
     }
 
-    /// Each row, in order.
+    /// Iterates over the rows, in order.
     pub fn iter(&self) -> impl Iterator<Item = TupleRow<'_>> + '_ {
         self.ranges()
             .map(|range| TupleRow(self.bytes.get(range).unwrap_or_default()))
@@ -50,7 +51,7 @@ impl TupleRows {
 }
 
 impl fmt::Debug for TupleRows {
-    /// Rows never reach a log.
+    /// Omits the rows, so that they are never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -66,13 +67,13 @@ impl fmt::Debug for TupleRows {
 pub struct TupleRow<'a>(&'a [u8]);
 
 impl<'a> TupleRow<'a> {
-    /// The row as COPY has it: its field count, and for each field its length and its bytes.
+    /// Returns the row in COPY format: the field count, then the length and bytes of each field.
     #[must_use]
     pub fn bytes(self) -> &'a [u8] {
         self.0
     }
 
-    /// Its fields, in the order of the columns; `None` is null.
+    /// Returns the fields in column order; `None` is null.
     #[must_use]
     pub fn fields(self) -> TupleFields<'a> {
         let (_, rest) = self.0.split_at_checked(COUNT_LENGTH).unwrap_or_default();
@@ -81,7 +82,7 @@ impl<'a> TupleRow<'a> {
 }
 
 impl fmt::Debug for TupleRow<'_> {
-    /// Rows never reach a log.
+    /// Omits the row, so that it is never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TupleRow({} bytes)", self.0.len())
     }
@@ -110,7 +111,7 @@ impl<'a> Iterator for TupleFields<'a> {
 }
 
 impl fmt::Debug for TupleFields<'_> {
-    /// Rows never reach a log.
+    /// Omits the fields, so that they are never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TupleFields({} bytes)", self.rest.len())
     }

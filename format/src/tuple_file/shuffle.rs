@@ -1,4 +1,5 @@
-//! Byte shuffle: values of one width, taken apart into all their first bytes, all their second bytes, and so on.
+//! Byte shuffle: splits fixed-width values into all their first bytes, all their second bytes, and
+//! so on.
 
 /// Transposes eight rows of eight bytes: byte `c` of number `r` becomes byte `r` of number `c`.
 fn transpose(rows: [u64; 8]) -> [u64; 8] {
@@ -36,10 +37,11 @@ fn transpose(rows: [u64; 8]) -> [u64; 8] {
     [a, b, c, d, e, f, g, h]
 }
 
-/// Eight planes at once, or fewer at the end of a width that is no multiple of eight.
+/// A group of eight planes, or fewer at the end of a width that is not a multiple of eight.
 type Planes<'a> = [&'a [u8]; 8];
 
-/// Shuffles values of `width` bytes. The result has one plane after another, each a byte of every value.
+/// Shuffles values of `width` bytes into consecutive planes. Each plane holds one byte of every
+/// value.
 pub(super) fn shuffle(values: &[u8], width: usize, planes: &mut Vec<u8>) {
     planes.clear();
     planes.resize(values.len(), 0);
@@ -51,7 +53,7 @@ pub(super) fn shuffle(values: &[u8], width: usize, planes: &mut Vec<u8>) {
         2 => split_pairs(values.as_chunks().0, planes),
         4 => split_quads(values.as_chunks().0, planes),
         _ => {
-            // Eight planes at a time: that many bytes of eight values fit the registers.
+            // Process eight planes at a time, because eight bytes of eight values fit in registers.
             let groups = planes.chunks_mut(count.saturating_mul(8));
             for (group, offset) in groups.zip((0..width).step_by(8)) {
                 split_group(values, width, offset, count, group);
@@ -77,7 +79,7 @@ fn split_quads(values: &[[u8; 4]], planes: &mut [u8]) {
     }
 }
 
-/// Up to eight planes of all values, from the byte at `offset`.
+/// Fills up to eight planes, starting at byte `offset` of each value.
 fn split_group(values: &[u8], width: usize, offset: usize, count: usize, group: &mut [u8]) {
     let mut planes = group.chunks_exact_mut(count);
     let mut lanes: [&mut [u8]; 8] = std::array::from_fn(|_| planes.next().unwrap_or_default());
@@ -106,7 +108,7 @@ fn split_group(values: &[u8], width: usize, offset: usize, count: usize, group: 
     }
 }
 
-/// The first eight bytes, or all and zeros.
+/// Loads the first eight bytes, padded with zeros.
 fn load(bytes: &[u8]) -> u64 {
     match bytes.first_chunk::<8>() {
         Some(bytes) => u64::from_le_bytes(*bytes),
@@ -120,9 +122,9 @@ fn load(bytes: &[u8]) -> u64 {
     }
 }
 
-/// Puts some of the values together again that [`shuffle`] took apart: `count` of them from the one at `first`.
+/// Reverses [`shuffle`] for `count` values, starting at value `first`.
 ///
-/// `planes` has a whole number of values of `width` bytes, and those asked for are among them.
+/// `planes` must hold a whole number of values of `width` bytes, including the requested ones.
 pub(super) fn unshuffle(
     planes: &[u8],
     width: usize,
@@ -163,7 +165,7 @@ pub(super) fn unshuffle(
     }
 }
 
-/// Up to eight bytes of all values, from the byte at `offset`. Lanes that there are none of are empty.
+/// Fills up to eight bytes of every value, starting at byte `offset`. Missing planes are empty.
 fn join_group(group: Planes<'_>, width: usize, offset: usize, values: &mut [u8]) {
     let whole = offset.saturating_add(8) <= width;
     let mut eights = values.chunks_exact_mut(width.saturating_mul(8));

@@ -1,4 +1,4 @@
-//! Streams of a block, each compressed for what it is.
+//! The streams of a block, each compressed with settings for its kind of data.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::io::Cursor;
@@ -7,27 +7,29 @@ use zstd::zstd_safe::{CParameter, Strategy};
 use super::STREAM_ZSTD;
 use crate::indexed_file::compressor;
 
-/// The level at which streams are compressed each in their own way, about as quickly; at others all are compressed as zstd has it.
+/// At this level each kind of stream has tuned parameters, at about the same speed. Other levels
+/// use zstd's defaults.
 const TUNED_LEVEL: i32 = 1;
-/// Bytes of a field from which on a text is a long one, on the average.
+/// The average field length, in bytes, from which text counts as long.
 const LONG: usize = 64;
 
 /// The kind of data in a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StreamKind {
-    /// Numbers, byte by byte.
+    /// Byte planes of numbers.
     Numbers,
-    /// Places in a list of words, a byte each. Sentences of a few words are worth finding again.
+    /// One-byte indices into a word list. Matches of a few words are worthwhile.
     Words,
-    /// Short texts and the like. Words of six letters are worth finding again.
+    /// Short texts and similar data. Matches of six letters are worthwhile.
     Short,
-    /// Long texts and documents. They are most of the bytes where they are, and repeat themselves over long distances: a larger table and window find
-    /// more in about the same time. (`ZSTD_dfast` finds a few hundredths more still, for a third more time.)
+    /// Long texts and documents. They dominate the size where they occur, and repeat over long
+    /// distances, so a larger table and window find more in about the same time. (`ZSTD_dfast`
+    /// gains a few per cent more, for a third more time.)
     Long,
 }
 
 impl StreamKind {
-    /// Of so many bytes in so many fields.
+    /// Chooses the kind of a text from its total bytes and number of fields.
     pub(super) fn of(bytes: usize, fields: usize) -> Self {
         if bytes.checked_div(fields).unwrap_or(0) < LONG {
             Self::Short
@@ -75,15 +77,15 @@ impl StreamKind {
 pub(super) struct Compressor {
     zstd: zstd::bulk::Compressor<'static>,
     is_tuned: bool,
-    /// What it is set up for.
+    /// The kind of stream that the parameters are set for.
     texture: Option<StreamKind>,
 }
 
 impl Compressor {
-    /// At a level of zstd.
+    /// Creates a compressor for a zstd level.
     ///
     /// # Errors
-    /// `InvalidArgument` if zstd refuses the level.
+    /// `InvalidArgument` if zstd rejects the level.
     pub(super) fn new(level: i32) -> Result<Self, Fault> {
         Ok(Self {
             zstd: compressor(level)?,
@@ -116,7 +118,7 @@ fn refused(error: std::io::Error) -> Fault {
     )
 }
 
-/// Writes a stream: compressed, or as it is if that is not longer. One without bytes is left out.
+/// Writes a stream, compressed only if that makes it shorter. Omits an empty stream.
 pub(super) fn write_stream(
     compressor: Option<&mut Compressor>,
     texture: StreamKind,

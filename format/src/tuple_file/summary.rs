@@ -1,4 +1,4 @@
-//! What a finished tuple file amounts to.
+//! The summary of a finished tuple file.
 
 use holdfast_types::{ByteCount, Digest, ObjectRef, RowCount};
 
@@ -11,13 +11,13 @@ pub struct TupleFileSummary {
     pub digest: Digest,
     /// Rows in it.
     pub rows: RowCount,
-    /// Bytes of the rows as COPY has them, field counts and lengths included.
+    /// The length of the rows in COPY format, including field counts and lengths.
     pub logical: ByteCount,
 }
 
 impl TupleFileSummary {
-    /// The file as checkpoints and manifests name it. The name ends as that of a tuple file
-    /// ([`holdfast_types::ObjectKind::suffix`]).
+    /// Returns the file's reference for checkpoints and manifests. The name must have the tuple
+    /// file suffix ([`holdfast_types::ObjectKind::suffix`]).
     #[must_use]
     pub fn object_ref(&self, name: impl Into<String>) -> ObjectRef {
         ObjectRef {

@@ -1,58 +1,60 @@
-//! A list of words that is used again: blocks of one relation are alike, and saying the words of the next one by the list of the last takes half the time of
-//! counting them anew.
+//! A reusable word list. The blocks of a relation are similar, and encoding a block with the
+//! previous list takes half the time of counting its words again.
 
 use super::words::{MOST_ENTRIES, PROBES, Pieces, WordKey, hash};
 
-/// Of so many words one more may be missing in the list than in that of the text it was made of.
+/// A reused list may miss one more word in this many than it missed in its original text.
 const FEW: usize = 32;
-/// Bytes of text for each byte of the list that there must at least be: it is stored with every text, and no reader takes one that is longer than its text.
+/// The minimum bytes of text per byte of the list. The list is stored with every text, and readers
+/// reject a list that is longer than its text.
 const LEAST_TEXT: usize = 16;
-/// Places in the table, as a power of two: of the shortest list.
+/// The base-2 logarithm of the minimum table size.
 const LEAST_BITS: u32 = 6;
-/// Lists of fewer words, as a power of two, get more places for each.
+/// Lists shorter than about 2 to this power get more table slots per word.
 const ROOMY_BITS: u32 = 10;
 
 /// A list of words that several blocks of a relation share.
 #[derive(Debug, Default)]
 pub(super) struct WordList {
     pub(super) entries: Pieces,
-    /// Words, and where they stand in the list; 0 is a free place. Empty until it is needed.
+    /// A hash table from word to list index, built on demand. Key 0 is a free slot.
     table: Vec<(WordKey, u16)>,
-    /// Its places, as a power of two.
+    /// The base-2 logarithm of the table size.
     bits: u32,
-    /// Words of the text that the list was made of, and those that are not in it.
+    /// The word count of the list's original text, and how many of those words the list misses.
     made_of: (usize, usize),
-    /// Whether it did not do for the next text: then none is tried again.
+    /// Whether reuse has failed once. If so, it is never tried again.
     is_short_lived: bool,
 }
 
 impl WordList {
-    /// Whether it may do for another text of so many bytes.
+    /// Returns whether the list is worth trying for a text of `text` bytes.
     pub(super) fn may_do(&self, text: usize) -> bool {
         let length = self.entries.length();
         length > 0 && length.saturating_mul(LEAST_TEXT) <= text && !self.is_short_lived
     }
 
-    /// The list was made of a text of so many words, of which so many are not in it.
+    /// Records that the list was built from a text of `words` words, and misses `strays` of them.
     pub(super) fn made(&mut self, words: usize, strays: usize) {
         self.made_of = (words, strays);
         self.table = Vec::new();
     }
 
-    /// Makes ready for [`WordList::place`].
+    /// Builds the table for [`WordList::place`].
     pub(super) fn open(&mut self) {
         if !self.table.is_empty() {
             return;
         }
         let wanted = usize::BITS.wrapping_sub(self.entries.len().leading_zeros());
-        // The more places, the fewer words are not where they are looked for first; but all should be at hand for the processor.
+        // More slots mean fewer collisions, but the table should fit in the CPU cache.
         let more = if wanted < ROOMY_BITS { 3 } else { 1 };
         self.bits = wanted.saturating_add(more).max(LEAST_BITS);
         self.table = vec![(0, 0); 1 << self.bits];
         let mask = self.table.len().wrapping_sub(1);
         for (code, key) in self.entries.keys().enumerate() {
             let start = hash(key, self.bits);
-            // One that finds no place is spelt: those that come most often are the first.
+            // A word that finds no slot is stored as a literal. The most frequent words are
+            // inserted first.
             for place in start..start.wrapping_add(PROBES) {
                 if let Some(free @ (0, _)) = self.table.get_mut(place & mask) {
                     *free = (key, code as u16);
@@ -62,7 +64,7 @@ impl WordList {
         }
     }
 
-    /// Where a word stands in the list; beyond any list if it does not.
+    /// Returns a word's index in the list, or an index beyond any list if it is absent.
     #[inline]
     pub(super) fn place(&self, key: WordKey) -> usize {
         let start = hash(key, self.bits);
@@ -72,7 +74,7 @@ impl WordList {
         }
     }
 
-    /// The same of a word that is not where it is looked for first, which few are that come often.
+    /// Probes for a word that is not in its first slot, which is rare for frequent words.
     #[inline(never)]
     fn place_after(&self, start: usize, key: WordKey) -> usize {
         let mask = self.table.len().wrapping_sub(1);
@@ -86,7 +88,8 @@ impl WordList {
         MOST_ENTRIES
     }
 
-    /// Whether it does for a text of so many words, of which so many are not in it.
+    /// Returns whether the list is good enough for a text of `words` words, of which it misses
+    /// `strays`.
     pub(super) fn does(&mut self, words: usize, strays: usize) -> bool {
         let (own_words, own_strays) = self.made_of;
         let expected = own_strays.saturating_mul(words).checked_div(own_words);

@@ -1,8 +1,8 @@
-//! Texts by their words: each word that comes again is told once, and then by its place in the list of words. What is said of a word is a byte or two, so
-//! that there is less to compress, and what zstd then finds are sentences.
+//! Word encoding of texts. Each repeated word is stored once in a list, and replaced by an index of
+//! one or two bytes. That leaves less to compress, and zstd then matches whole phrases.
 //!
-//! A word has at most [`LENGTH`] bytes: letters and digits (all bytes from `0` on), and then what separates it from the next one. A longer word is
-//! several. Words end where fields end.
+//! A word has at most [`LENGTH`] bytes: letters and digits (all bytes from `0` on), followed by its
+//! separators. Longer words are split. Words never cross the end of a field.
 
 use holdfast_types::Fault;
 use std::cmp::Reverse;
@@ -13,69 +13,70 @@ use super::streams::{Compressor, StreamKind, write_stream};
 use super::word_list::WordList;
 use crate::wire::{Decoder, Encoder};
 
-/// Bytes of the longest word.
+/// The maximum length of a word, in bytes.
 const LENGTH: usize = 8;
-/// Words that are told by one byte: those that come most often.
+/// The number of one-byte codes. The most frequent words get them.
 const SHORT: usize = 224;
-/// Words that are told by any: two bytes for the others.
+/// The maximum number of words in a list. The less frequent ones have two-byte codes.
 pub(super) const MOST_ENTRIES: usize = SHORT + 31 * 256;
 /// The first byte of a word that is not in the list.
 const STRAY: u8 = 255;
-/// Different words that are counted; more are told as they come.
+/// The maximum number of distinct words that are counted. Further words are stored as literals.
 const MOST_KNOWN: usize = 1 << 15;
-/// Places in the table of known words, as a power of two: of a short text, and of a long one.
+/// The base-2 logarithm of the minimum and maximum size of the word table.
 const LEAST_BITS: u32 = 8;
 const MOST_BITS: u32 = 16;
-/// Places that are looked at for a word.
+/// The number of slots probed for a word.
 pub(super) const PROBES: usize = 4;
-/// The number of a word that is not known.
+/// The number given to a word that is not counted.
 const UNKNOWN: u16 = u16::MAX;
-/// Times that a word in the list must come, of a short text.
+/// The minimum occurrences of a listed word, in a short text.
 const LEAST_COUNT: u32 = 2;
-/// Of a longer one it must be one of so many words. What comes more seldom is about as short when it is spelt, and a list without it does for the next text.
+/// In a longer text, a listed word must occur once in this many words. Rarer words are about as
+/// short as literals, and a list without them suits the next text.
 const SELDOM: usize = 1 << 13;
-/// Bytes of text from which on the words of the whole are guessed.
+/// The size of the sample that decides the encoding of a text, in bytes.
 const SAMPLE: usize = 256 << 10;
-/// The most bytes of text that are split: some bytes are kept for each word.
+/// The maximum length of a text to split, because each word needs a few bytes of memory.
 const MOST_BYTES: usize = 32 << 20;
-/// The least, below which a list of words is not worth it.
+/// The minimum length of a text for which a word list is worthwhile.
 const LEAST_BYTES: usize = 512;
 
-/// Bytes in which the beginnings of words are looked for at once.
+/// The number of bytes scanned for word starts at once.
 const CHUNK: usize = 64;
 /// The highest bit of each byte.
 const HIGH: u64 = 0x8080_8080_8080_8080;
-/// The first letter, in each byte.
+/// The lowest byte value that counts as a letter, repeated in each byte.
 const LETTER: u64 = 0x3030_3030_3030_3030;
 /// Gathers the lowest bit of each byte in the highest byte.
 const GATHER: u64 = 0x0102_0408_1020_4080;
 
-/// A word as a number: its bytes, the first one lowest, and in the highest byte its length if it is shorter than eight. (A word of eight bytes does not end with
-/// what could be taken for a length.)
+/// A word as a little-endian number. If the word is shorter than eight bytes, the highest byte
+/// holds its length. An eight-byte word never ends with a byte that could be taken for a length.
 pub(super) type WordKey = u64;
 
 /// A word's entry in the table of words.
 #[derive(Debug, Clone, Copy, Default)]
 struct WordEntry {
-    /// 0 in a free place.
+    /// 0 in a free slot.
     key: WordKey,
     count: u32,
     number: u16,
 }
 
-/// Splits texts into words. Its buffers are used anew for each.
+/// Splits texts into words, reusing its buffers.
 #[derive(Debug, Default)]
 pub(super) struct Words {
     table: Vec<WordEntry>,
-    /// Its places, as a power of two.
+    /// The base-2 logarithm of the table size.
     bits: u32,
-    /// Places in the table, by number.
+    /// The table slot for each word number.
     places: Vec<u32>,
     /// The number of each word of the text.
     numbers: Vec<u16>,
-    /// Words that are not known, in their order.
+    /// The words that were not counted, in order.
     unknown: Vec<WordKey>,
-    /// For each number the word's place in the list; beyond the list if it is not there.
+    /// The list index for each word number; beyond the list if the word is not listed.
     codes: Vec<u16>,
     said: EncodedText,
 }
@@ -95,13 +96,15 @@ impl EncodedText {
         self.strays.clear();
     }
 
-    /// Makes room for the first bytes of all words of a text, so that none has to ask for it: each has at least one byte.
+    /// Allocates a first byte for every possible word of a text, so that the buffer never has to
+    /// grow. Each word has at least one byte.
     fn open(&mut self, text: usize) {
         self.clear();
         self.firsts.resize(text, 0);
     }
 
-    /// Says the word after so many others by its place in the list, or spells it if it is not there.
+    /// Encodes the word at position `spoken` as its list index, or as a literal if it is not
+    /// listed.
     #[inline]
     fn say(&mut self, spoken: usize, code: usize, key: impl FnOnce() -> WordKey) {
         let first = match code {
@@ -113,7 +116,8 @@ impl EncodedText {
         }
     }
 
-    /// Says what the first byte of a word does not, and gives that. Apart, for what is said of most words is to be short.
+    /// Stores a word's second byte or literal, and returns its first byte. Not inlined, to keep the
+    /// common path short.
     #[inline(never)]
     fn say_more(&mut self, code: usize, key: impl FnOnce() -> WordKey) -> u8 {
         if code >= MOST_ENTRIES {
@@ -125,13 +129,13 @@ impl EncodedText {
         SHORT.wrapping_add(beyond >> 8) as u8
     }
 
-    /// All words are said.
+    /// Ends the text after `spoken` words.
     fn close(&mut self, spoken: usize) {
         self.firsts.truncate(spoken);
     }
 }
 
-/// Words one after another, and their lengths.
+/// Concatenated words and their lengths.
 #[derive(Debug, Default)]
 pub(super) struct Pieces {
     lengths: Vec<u8>,
@@ -143,7 +147,7 @@ impl Pieces {
         self.lengths.len()
     }
 
-    /// Bytes of all of them.
+    /// Returns the total length of the words, in bytes.
     pub(super) fn length(&self) -> usize {
         self.bytes.len()
     }
@@ -162,16 +166,16 @@ impl Pieces {
     }
 }
 
-/// What the choice between the two ways of storing a column's text is made from.
+/// A column's text, used to choose between plain and word encoding.
 pub(super) struct Trial<'a> {
-    /// The fields one after another.
+    /// The concatenated fields.
     pub(super) data: &'a [u8],
-    /// The lengths of those that are not null.
+    /// The lengths of the non-null fields.
     pub(super) lengths: &'a [u32],
 }
 
 impl Words {
-    /// Whether a text is shorter by its words. A part of it is tried both ways.
+    /// Returns whether word encoding is shorter, by encoding a sample both ways.
     pub(super) fn are_shorter(
         &mut self,
         trial: &Trial<'_>,
@@ -198,12 +202,14 @@ impl Words {
         let mut by_words = Vec::new();
         let mut list = WordList::default();
         self.write(&sample, &mut list, compressor, &mut by_words)?;
-        // Splitting takes about as long as what it saves zstd: a little is not worth it.
+        // Splitting costs about as much time as it saves in zstd, so a small gain is not
+        // worthwhile.
         let most = plain.len().saturating_sub(plain.len().div_ceil(8));
         Ok(by_words.len() < most)
     }
 
-    /// Writes a text by its words. `list` is that of the text before, and becomes this one's where that one does not do.
+    /// Writes a text with word encoding. `list` comes from the previous text, and is rebuilt if it
+    /// does not suit this one.
     pub(super) fn write(
         &mut self,
         text: &Trial<'_>,
@@ -241,7 +247,7 @@ impl Words {
         Ok(())
     }
 
-    /// Says a text by a list that was made of another one; `false` if too many words are not in it.
+    /// Encodes a text with another text's list. Returns `false` if the list misses too many words.
     fn say_by(&mut self, list: &mut WordList, text: &Trial<'_>) -> bool {
         list.open();
         let said = &mut self.said;
@@ -257,7 +263,7 @@ impl Words {
 
     /// Finds the words, and counts them.
     fn split(&mut self, text: &Trial<'_>) {
-        // A place for every four bytes, about twice as many as there can be different words.
+        // Use one slot per four bytes, about twice the possible number of distinct words.
         let wanted = usize::BITS.wrapping_sub((text.data.len() >> 2).leading_zeros());
         self.bits = wanted.clamp(LEAST_BITS, MOST_BITS);
         self.table.clear();
@@ -274,7 +280,7 @@ impl Words {
         });
     }
 
-    /// The number of a word, which it gets when it first comes.
+    /// Returns a word's number, assigning one on its first occurrence.
     #[inline]
     fn number(&mut self, key: WordKey) -> u16 {
         let start = hash(key, self.bits);
@@ -304,7 +310,7 @@ impl Words {
         UNKNOWN
     }
 
-    /// Makes the list: the word that comes most often is the first.
+    /// Builds the list, most frequent word first.
     fn rank(&mut self, entries: &mut Pieces) {
         let known = |number: u16| {
             let place = self.places.get(usize::from(number)).copied();
@@ -330,7 +336,7 @@ impl Words {
         }
     }
 
-    /// Says the text.
+    /// Encodes the text that was split.
     fn spell(&mut self) {
         self.said.open(self.numbers.len());
         let mut unknown = self.unknown.iter();
@@ -364,7 +370,8 @@ fn each_word(text: &Trial<'_>, mut each: impl FnMut(WordKey)) {
     }
 }
 
-/// Finds the words of a field. Where they begin is found for many bytes at once, so that one word need not wait for the length of the one before.
+/// Finds the words of a field. Word starts are found for many bytes at once, so that no word
+/// depends on the length of the previous one.
 #[inline]
 fn each_word_of(data: &[u8], start: usize, end: usize, each: &mut impl FnMut(WordKey)) {
     let (mut word_at, mut at, mut is_inside) = (start, start, true);
@@ -375,14 +382,14 @@ fn each_word_of(data: &[u8], start: usize, end: usize, each: &mut impl FnMut(Wor
         is_inside = last;
         let left = end.wrapping_sub(at);
         if left < CHUNK {
-            // The end is where the next word would begin.
+            // Treat the end as the start of another word.
             let end = 1u64 << left;
             starts = starts & end.wrapping_sub(1) | end;
         }
         while starts != 0 {
             let next = at.wrapping_add(starts.trailing_zeros() as usize);
             starts &= starts.wrapping_sub(1);
-            // A word, or the several that a long one is.
+            // A long word is split into several.
             while word_at < next {
                 let (key, length) = word(data, word_at, next);
                 word_at = word_at.wrapping_add(length);
@@ -393,18 +400,18 @@ fn each_word_of(data: &[u8], start: usize, end: usize, each: &mut impl FnMut(Wor
     }
 }
 
-/// Where a word is looked for first, in a table of that many places as a power of two.
+/// Returns a word's first slot in a table of 2 to the power of `bits` slots.
 #[inline]
 pub(super) fn hash(key: WordKey, bits: u32) -> usize {
     (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 64u32.wrapping_sub(bits)) as usize
 }
 
-/// Whether a text may be split.
+/// Returns whether a text's length allows splitting.
 pub(super) fn fits(data: &[u8]) -> bool {
     (LEAST_BYTES..=MOST_BYTES).contains(&data.len())
 }
 
-/// Which of the bytes from a place on are letters or digits: a bit each, the lowest first.
+/// Returns a bitmap of the letters and digits from offset `at`, lowest bit first.
 #[inline]
 fn letters(data: &[u8], at: usize) -> u64 {
     let rest = data.get(at..).unwrap_or_default();
@@ -424,7 +431,7 @@ fn letters(data: &[u8], at: usize) -> u64 {
     })
 }
 
-/// The word that begins at a place, up to `end` or eight bytes of it, and its length.
+/// Returns the word at offset `at` and its length. It stops at `end` or after eight bytes.
 #[inline]
 fn word(data: &[u8], at: usize, end: usize) -> (WordKey, usize) {
     let rest = data.get(at..).unwrap_or_default();
@@ -446,13 +453,13 @@ fn word(data: &[u8], at: usize, end: usize) -> (WordKey, usize) {
         }
         length = LENGTH - 1;
     }
-    // Fewer than 64.
+    // This is less than 64.
     let bits = (length as u32).wrapping_mul(8);
     let kept = bytes & !(u64::MAX.wrapping_shl(bits));
     (kept | (length as u64) << 56, length)
 }
 
-/// The length of a word.
+/// Returns the length of a word.
 fn length_of(key: WordKey) -> usize {
     match (key >> 56) as usize {
         length @ 1..LENGTH => length,
@@ -460,7 +467,7 @@ fn length_of(key: WordKey) -> usize {
     }
 }
 
-/// Reads a text of so many bytes.
+/// Decodes a text of `total` bytes.
 pub(super) fn read(
     source: &mut BlockInput<'_>,
     total: usize,
@@ -488,7 +495,7 @@ pub(super) fn read(
     let mut strays = strays.iter();
     let mut second_bytes = second_bytes.iter();
     text.clear();
-    // Each word is written as eight bytes, of which the next one takes back what is too much.
+    // Each word is written as eight bytes, and the next word overwrites the excess.
     text.resize(total.saturating_add(LENGTH), 0);
     let mut at = 0usize;
     for first in &first_bytes {
@@ -519,7 +526,7 @@ pub(super) fn read(
     Ok(())
 }
 
-/// Reads words that are spelt out.
+/// Reads literal words.
 fn pieces(source: &mut BlockInput<'_>, count: usize, most: usize) -> Result<Pieces, Fault> {
     let mut pieces = Pieces::default();
     source.fill(count, &mut pieces.lengths)?;
@@ -532,7 +539,7 @@ fn pieces(source: &mut BlockInput<'_>, count: usize, most: usize) -> Result<Piec
         .iter()
         .map(|length| usize::from(*length))
         .sum();
-    // Every word that is listed or spelt is somewhere in the text.
+    // Every listed or literal word occurs in the text.
     if total > most {
         return Err(too_long());
     }
@@ -541,13 +548,13 @@ fn pieces(source: &mut BlockInput<'_>, count: usize, most: usize) -> Result<Piec
 }
 
 impl Pieces {
-    /// Each word as a key.
+    /// Returns each word as a key.
     pub(super) fn keys(&self) -> impl Iterator<Item = WordKey> + '_ {
         self.iter()
             .map(|(bytes, length)| word(&bytes.to_le_bytes(), 0, usize::from(length)).0)
     }
 
-    /// Each word as a number, and its length.
+    /// Returns each word as a number, with its length.
     fn iter(&self) -> impl Iterator<Item = (u64, u8)> + '_ {
         let mut rest = self.bytes.as_slice();
         self.lengths.iter().map(move |length| {

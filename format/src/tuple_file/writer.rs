@@ -13,10 +13,10 @@ use super::{
 use crate::indexed_file::checksum;
 use crate::wire::Encoder;
 
-/// How a tuple file is written.
+/// Options for writing a tuple file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TupleFileOptions {
-    /// zstd level 1 to 19; `None` stores columns as they are.
+    /// The zstd level, 1 to 19; `None` stores columns uncompressed.
     pub level: Option<i32>,
     /// Bytes of rows after which a block is closed; at most 8 MiB.
     pub block_size: usize,
@@ -25,7 +25,8 @@ pub struct TupleFileOptions {
 }
 
 impl Default for TupleFileOptions {
-    /// Level 1: higher ones cost much and gain little on columns. Blocks of 8 MiB or 65536 rows, whichever is first.
+    /// Level 1: higher ones cost much and gain little on columns. Blocks of 8 MiB or 65536 rows,
+    /// whichever is first.
     fn default() -> Self {
         Self {
             level: Some(1),
@@ -35,10 +36,10 @@ impl Default for TupleFileOptions {
     }
 }
 
-/// Turns rows as binary COPY has them into a tuple file.
+/// Writes rows in binary COPY format as a tuple file.
 ///
-/// Memory: the rows of one block twice, as columns and as stored; a block is closed by the row that fills it, so that it is at
-/// most 8 MiB and one row. What is finished is held until it is taken.
+/// It holds one block in memory twice, as columns and as stored. The row that fills a block closes
+/// it, so a block is at most 8 MiB plus one row. Finished output is buffered until it is taken.
 pub struct TupleFileWriter {
     options: TupleFileOptions,
     compressor: Option<Compressor>,
@@ -59,7 +60,7 @@ pub struct TupleFileWriter {
 }
 
 impl fmt::Debug for TupleFileWriter {
-    /// Rows never reach a log.
+    /// Omits the rows, so that they are never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TupleFileWriter")
             .field("columns", &self.count)
@@ -71,10 +72,10 @@ impl fmt::Debug for TupleFileWriter {
 }
 
 impl TupleFileWriter {
-    /// An empty file for rows of so many columns; there may be none.
+    /// Starts an empty file with the given number of columns, which may be zero.
     ///
     /// # Errors
-    /// `InvalidArgument` if zstd refuses the level, or there are more columns than COPY can count.
+    /// `InvalidArgument` if zstd rejects the level, or there are more columns than COPY can count.
     pub fn new(columns: u16, options: TupleFileOptions) -> Result<Self, Fault> {
         if columns > MAX_COLUMNS {
             return Err(Fault::new(
@@ -110,12 +111,13 @@ impl TupleFileWriter {
         Ok(writer)
     }
 
-    /// Adds the rows at the start of these bytes, and says how many bytes they took: a row that is cut off at the end is left to be pushed
-    /// again with the rest of it. Rows are as in binary COPY, without its header and trailer.
+    /// Adds the complete rows at the start of `rows`, and returns the bytes consumed. Push a
+    /// trailing partial row again with its remainder. Rows are in binary COPY format, without
+    /// header and trailer.
     ///
     /// # Errors
-    /// `InvalidArgument` for a row with another number of fields, an impossible length of a field, or more than 1 GiB; rows before it are in the
-    /// file.
+    /// `InvalidArgument` if a row has the wrong number of fields, an impossible field length, or
+    /// more than 1 GiB. The earlier rows stay in the file.
     pub fn push(&mut self, rows: &[u8]) -> Result<usize, Fault> {
         let mut rest = rows;
         while let Some(after) = self.take_row(rest)? {
@@ -134,33 +136,33 @@ impl TupleFileWriter {
         Ok(rows.len().saturating_sub(rest.len()))
     }
 
-    /// The bytes that are finished and were not taken yet; empty while a block is filling.
+    /// Takes the finished bytes that have not been taken yet. Empty while a block is filling.
     pub fn take(&mut self) -> Bytes {
         std::mem::take(&mut self.ready).into()
     }
 
-    /// Rows pushed.
+    /// Returns the number of rows pushed.
     #[must_use]
     pub fn rows(&self) -> RowCount {
         RowCount(self.rows)
     }
 
-    /// Bytes of the rows pushed.
+    /// Returns the bytes of rows pushed.
     #[must_use]
     pub fn logical(&self) -> ByteCount {
         ByteCount(self.logical)
     }
 
-    /// Bytes of the file that are finished, taken or not.
+    /// Returns the number of finished bytes, taken or not.
     #[must_use]
     pub fn stored(&self) -> ByteCount {
         ByteCount(self.written)
     }
 
-    /// Closes the file: the bytes that were not taken yet, and what the file amounts to.
+    /// Finishes the file. Returns the remaining bytes and the summary.
     ///
     /// # Errors
-    /// `Unsupported` if the index outgrew its limit: the part was far too large.
+    /// `Unsupported` if the index exceeds its limit, which means that the part was far too large.
     pub fn finish(mut self) -> Result<(Bytes, TupleFileSummary), Fault> {
         if self.block_rows > 0 {
             self.close_block()?;
@@ -189,7 +191,8 @@ impl TupleFileWriter {
         self.written = self.written.saturating_add(bytes.len() as u64);
     }
 
-    /// Takes the first row, and gives what is after it; `None`, and nothing is taken, if the row is not whole.
+    /// Consumes the first row and returns the rest. Returns `None` and consumes nothing if the row
+    /// is incomplete.
     fn take_row<'a>(&mut self, bytes: &'a [u8]) -> Result<Option<&'a [u8]>, Fault> {
         let Some((count, mut rest)) = bytes.split_first_chunk::<COUNT_LENGTH>() else {
             return Ok(None);
@@ -231,7 +234,8 @@ impl TupleFileWriter {
             column.clear(ordinary);
         }
         let stored = self.ready.get(start..).unwrap_or_default();
-        // Lengths fit: a block holds less than `BLOCK_SIZE` bytes and one more row of bounded length.
+        // The lengths fit: a block holds less than `BLOCK_SIZE` bytes plus one row of bounded
+        // length.
         self.index
             .u32(u32::try_from(stored.len()).unwrap_or(u32::MAX))
             .u32(u32::try_from(self.block_length).unwrap_or(u32::MAX))
@@ -246,7 +250,7 @@ impl TupleFileWriter {
     }
 }
 
-/// The version that a file says: the oldest that can say what is in it.
+/// Returns the oldest file version that supports the options.
 fn version(options: TupleFileOptions) -> u16 {
     match options.level {
         Some(_) => VERSION,
@@ -265,7 +269,8 @@ fn too_long() -> Fault {
     refused(&format!("it is longer than {MAX_ROW_LENGTH} bytes"))
 }
 
-/// Whether a row that is not whole can still become a row, so that a caller does not wait for more of something impossible.
+/// Checks that a partial row can still become valid, so that the caller does not wait for the rest
+/// of an impossible row.
 fn check_cut_row(bytes: &[u8], columns: u16) -> Result<(), Fault> {
     let (_, mut rest) = bytes.split_at_checked(COUNT_LENGTH).unwrap_or_default();
     let mut length = COUNT_LENGTH;

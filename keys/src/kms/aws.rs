@@ -24,24 +24,24 @@ use super::response::KmsResponse;
 use super::sts::{assume, read_roles};
 use super::{Kms, UnwrapOutcome};
 
-/// What the machine's own credentials may take to be had.
+/// The timeout for fetching the machine's credentials.
 const CREDENTIALS_WITHIN: Duration = Duration::from_secs(10);
-/// The name under which the chain is bound to its wrap.
+/// The encryption context key that binds a wrap to its chain.
 const CONTEXT: &str = "holdfast-chain";
 
-/// A key as a URI names it.
+/// An AWS key, parsed from a URI.
 #[derive(Clone)]
 pub(super) struct AwsKey {
     key: String,
     region: String,
     endpoint: String,
     sts_endpoint: String,
-    /// Access key, secret key and session token; `None`: the machine's own.
+    /// The access key, secret key and session token; `None` uses the machine's credentials.
     credentials: Option<(String, Secret, Option<Secret>)>,
     roles: Vec<AwsRole>,
 }
 
-/// Text that can be put into a header.
+/// Checks that a value is safe to put into a header.
 fn visible(name: &str, text: &str) -> Result<(), Fault> {
     match text.bytes().all(|byte| byte.is_ascii_graphic()) {
         true => Ok(()),
@@ -66,7 +66,7 @@ impl AwsKey {
         } else {
             let id = parameters.need("AWS_ACCESS_KEY_ID")?;
             visible("AWS_ACCESS_KEY_ID", &id)?;
-            // A plus that was not encoded has become a blank, and a secret key has none.
+            // An unencoded plus was decoded as a space, and secret keys have no spaces.
             let secret = parameters.need_secret("AWS_SECRET_ACCESS_KEY")?;
             let secret = Secret::new(secret.expose().replace(' ', "+"));
             let token = parameters.take_secret("AWS_SESSION_TOKEN");
@@ -114,7 +114,8 @@ impl AwsKey {
                 };
                 Arc::new(StaticCredentialProvider::new(credential))
             }
-            // The chain of the S3 client, which needs a bucket's name to be built, and nothing of the bucket.
+            // Use the S3 client's credential chain. Its builder requires a bucket name, but never
+            // accesses the bucket.
             None => {
                 let builder = AmazonS3Builder::from_env()
                     .with_region(&self.region)
@@ -136,7 +137,7 @@ impl AwsKey {
     }
 }
 
-/// An address without a slash at its end.
+/// Validates an endpoint URL and strips trailing slashes.
 pub(super) fn endpoint(name: &str, text: &str) -> Result<String, Fault> {
     let url = url::Url::parse(text).ok();
     let is_one = url.is_some_and(|url| {
@@ -176,7 +177,7 @@ struct AwsDecryptResponse {
     plaintext: Secret,
 }
 
-/// Signs a request of JSON or of a form.
+/// Signs a request with a JSON or form body.
 pub(super) fn sign(
     request: &mut HttpRequest,
     credential: &AwsCredential,

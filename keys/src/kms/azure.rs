@@ -1,4 +1,5 @@
-//! Azure Key Vault by REST: an RSA key wraps with OAEP. Tested against a stub only: there is no emulator of it.
+//! Azure Key Vault over REST: an RSA key wraps with OAEP. Tested only against a stub, because no
+//! emulator exists.
 
 use async_trait::async_trait;
 use base64::Engine;
@@ -20,11 +21,11 @@ use super::{Kms, UnwrapOutcome};
 
 const ALGORITHM: &str = "RSA-OAEP-256";
 const API: &str = "api-version=7.4";
-/// Where a machine of Azure asks for its own token.
+/// The URL from which an Azure machine gets its token.
 const MACHINE: &str =
     "http://169.254.169.254/metadata/identity/oauth2/token?api-version=2018-02-01&resource=";
 
-/// Clouds: name, domain of vaults, address of logins.
+/// The Azure clouds: name, vault domain and login URL.
 const CLOUDS: [(&str, &str, &str); 3] = [
     (
         "AzurePublicCloud",
@@ -43,7 +44,7 @@ const CLOUDS: [(&str, &str, &str); 3] = [
     ),
 ];
 
-/// A key as a URI names it.
+/// An Azure key, parsed from a URI.
 #[derive(Clone)]
 pub(super) struct AzureKey {
     key: String,
@@ -250,7 +251,8 @@ impl Azure {
 
 #[async_trait]
 impl Kms for Azure {
-    /// RSA-OAEP binds no context: what binds the key to its chain is the key's id, and the signature of the key info object.
+    /// RSA-OAEP binds no context. The key's id and the signature of the key info object bind the
+    /// key to its chain.
     async fn wrap(&self, _context: &str, key: &[u8; 32]) -> Result<Bytes, Fault> {
         let answer = self.call("wrapkey", key).await?;
         if !answer.is_success() {

@@ -1,4 +1,5 @@
-//! The meaning of each service's error responses, from its documentation: one table for each.
+//! Classifies each service's error responses, with one table per service, based on its
+//! documentation.
 
 use super::response::KmsResponse;
 
@@ -9,25 +10,27 @@ pub(super) enum ErrorClass {
     Busy,
     /// The wrap was made by another key, or for another chain, or was changed.
     NotMine,
-    /// The key exists, and is disabled, expired, or to be deleted.
+    /// The key exists, but is disabled, expired or pending deletion.
     KeyUnusable,
-    /// Somebody has to change credentials, rights or the URI.
+    /// The user must change the credentials, permissions or URI.
     Refused,
 }
 
-/// A status, a part of the error's code, and the meaning; an empty code stands for any.
+/// An HTTP status, a substring of the error code, and the class. An empty substring matches any
+/// code.
 type ErrorRule = (u16, &'static str, ErrorClass);
 
-/// How a service words its errors.
+/// The rules that classify one service's errors.
 pub(super) struct ErrorTable {
-    /// Takes the error's code out of an answer.
+    /// Extracts the error code from a response.
     code: fn(&KmsResponse) -> String,
-    /// The first row that fits counts.
+    /// The first matching rule wins.
     rows: &'static [ErrorRule],
 }
 
 impl ErrorTable {
-    /// What an error means. What no row has is a refusal, except what HTTP itself says is worth another attempt.
+    /// Classifies an error. Without a matching rule it is a refusal, unless its HTTP status is
+    /// retryable.
     pub(super) fn meaning(&self, answer: &KmsResponse) -> ErrorClass {
         let code = (self.code)(answer);
         let fits = |(status, part, _): &&ErrorRule| *status == answer.status && code.contains(part);
@@ -39,7 +42,7 @@ impl ErrorTable {
     }
 }
 
-/// AWS KMS: `__type`, some with a prefix before the name.
+/// AWS KMS: the code is in `__type`, sometimes with a prefix.
 pub(super) const AWS_KMS: ErrorTable = ErrorTable {
     code: |answer| answer.text_at("/__type"),
     rows: &[
@@ -74,7 +77,7 @@ pub(super) const GOOGLE_KMS: ErrorTable = ErrorTable {
     ],
 };
 
-/// Azure Key Vault: a code, and a further one inside it.
+/// Azure Key Vault: an outer and an inner code.
 pub(super) const AZURE_VAULT: ErrorTable = ErrorTable {
     code: |answer| {
         let inner = answer.text_at("/error/innererror/code");
@@ -89,20 +92,20 @@ pub(super) const AZURE_VAULT: ErrorTable = ErrorTable {
     ],
 };
 
-/// Microsoft's logins: an error of OAuth 2.0.
+/// Microsoft's login service: an OAuth 2.0 error.
 pub(super) const AZURE_LOGIN: ErrorTable = ErrorTable {
     code: |answer| answer.text_at("/error"),
     rows: &[(400, "temporarily_unavailable", ErrorClass::Busy)],
 };
 
-/// The identity service of Azure's machines, which is away for a minute when it is renewed.
+/// The identity service of Azure machines, which is unavailable for a minute while it is updated.
 pub(super) const AZURE_MACHINE: ErrorTable = ErrorTable {
     code: |answer| answer.text_at("/error"),
     rows: &[(404, "", ErrorClass::Busy), (410, "", ErrorClass::Busy)],
 };
 
-/// Vault and OpenBao: words that have changed over the versions, and statuses of their own: 412 for a node that does not know of a recent write yet,
-/// 472 and 473 for one that stands by.
+/// Vault and OpenBao: messages that vary between versions, and custom statuses. 412 means that a
+/// node has not yet seen a recent write; 472 and 473 mean a standby node.
 pub(super) const VAULT: ErrorTable = ErrorTable {
     code: KmsResponse::words,
     rows: &[

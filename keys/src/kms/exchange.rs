@@ -1,4 +1,5 @@
-//! Asking a service over HTTP: deadlines, a few repetitions, bounded answers, and errors without secrets.
+//! HTTP requests to a service, with deadlines, a few retries, bounded responses, and errors without
+//! secrets.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -21,21 +22,21 @@ use zeroize::Zeroizing;
 use super::error_tables::{ErrorClass, ErrorTable};
 use super::response::KmsResponse;
 
-/// How often a service is asked while it does not answer.
+/// The maximum number of attempts per request.
 const ATTEMPTS: u32 = 3;
-/// The pause before the second attempt; it doubles.
+/// The backoff before the second attempt. It then doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
-/// For one attempt.
+/// The timeout for one attempt.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// The longest answer that is read.
+/// The maximum length of a response, in bytes.
 const MAX_ANSWER: usize = 256 << 10;
 /// The credentials for URIs with `AUTH=implicit`, and the client that reaches services.
 pub(crate) struct KmsEnvironment {
-    /// The Vault token of the process's environment.
+    /// The Vault token from the process's environment.
     pub(crate) vault_token: Option<Secret>,
-    /// Given by a test.
+    /// A client supplied by a test.
     fixed: Option<HttpClient>,
-    /// Made when first needed.
+    /// The shared client, created on first use.
     client: Mutex<Option<HttpClient>>,
 }
 
@@ -62,7 +63,7 @@ impl KmsEnvironment {
         }
     }
 
-    /// A line to services, which trusts the system's certificates, and `certificate` (PEM) besides.
+    /// Returns a client that trusts the system's certificates, and `certificate` (PEM) if given.
     pub(crate) fn kms_client(
         &self,
         env: &Env,
@@ -122,7 +123,8 @@ impl fmt::Debug for KmsClient {
 }
 
 impl KmsClient {
-    /// Asks, and asks again while there is no answer, or one that says that there will be another. `request` is made anew for each attempt.
+    /// Sends a request, and retries if there is no response or a transient error. Calls `request`
+    /// for each attempt.
     pub(super) async fn ask(
         &self,
         who: &str,
@@ -181,7 +183,7 @@ impl KmsClient {
     }
 }
 
-/// An error with its causes, which say what is the matter.
+/// Formats an error with its causes, which carry the details.
 fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -195,7 +197,7 @@ fn chain(error: &dyn Error) -> String {
     text
 }
 
-/// A request; what cannot be sent at all is the URI's fault.
+/// Builds a request. An invalid request is reported as an error in the KMS URI.
 pub(crate) fn request(
     method: http::Method,
     uri: &str,
@@ -214,7 +216,7 @@ pub(crate) fn request(
     })
 }
 
-/// The error for what a service refuses.
+/// Builds the error for a refused request.
 pub(super) fn refused(who: &str, what: &str, answers: &ErrorTable, answer: &KmsResponse) -> Fault {
     let hint = match answers.meaning(answer) {
         ErrorClass::KeyUnusable => {
@@ -233,19 +235,19 @@ pub(super) fn refused(who: &str, what: &str, answers: &ErrorTable, answer: &KmsR
     .hint(hint)
 }
 
-/// A form as a body, in a text that is zeroed.
+/// Encodes a form body, in a string that is zeroed on drop.
 pub(crate) fn form(fields: &[(&str, &str)]) -> Zeroizing<String> {
     let mut form = Serializer::new(String::new());
     form.extend_pairs(fields);
     Zeroizing::new(form.finish())
 }
 
-/// Bytes as base64, in a text that is zeroed.
+/// Encodes bytes as base64, in a string that is zeroed on drop.
 pub(crate) fn to_base64(bytes: &[u8]) -> Zeroizing<String> {
     Zeroizing::new(STANDARD.encode(bytes))
 }
 
-/// And back.
+/// Decodes base64, into a buffer that is zeroed on drop.
 pub(crate) fn from_base64(who: &str, text: &str) -> Result<Zeroizing<Vec<u8>>, Fault> {
     STANDARD.decode(text).map(Zeroizing::new).map_err(|_| {
         Fault::new(
@@ -255,7 +257,7 @@ pub(crate) fn from_base64(who: &str, text: &str) -> Result<Zeroizing<Vec<u8>>, F
     })
 }
 
-/// A wrap out of an answer.
+/// Decodes a wrapped key from a response.
 pub(crate) fn wrapped(who: &str, text: &str) -> Result<Bytes, Fault> {
     from_base64(who, text).map(|bytes| Bytes::copy_from_slice(&bytes))
 }

@@ -1,4 +1,4 @@
-//! Google Cloud KMS by REST. Tested against a stub only: there is no emulator of it.
+//! Google Cloud KMS over REST. Tested only against a stub, because no emulator exists.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -26,7 +26,7 @@ use super::{Kms, UnwrapOutcome};
 const HOST: &str = "https://cloudkms.googleapis.com";
 const CREDENTIALS_WITHIN: Duration = Duration::from_secs(10);
 
-/// A key as a URI names it.
+/// A Google Cloud key, parsed from a URI.
 #[derive(Clone)]
 pub(super) struct GcpKey {
     name: String,
@@ -36,7 +36,7 @@ pub(super) struct GcpKey {
 /// How to authenticate to Google Cloud.
 #[derive(Clone)]
 enum GcpLogin {
-    /// The machine's own.
+    /// The machine's own credentials.
     Implicit,
     /// JSON of a service account.
     Account(Secret),

@@ -4,16 +4,16 @@ use holdfast_types::{ErrorCode, Fault, Secret};
 use std::collections::BTreeMap;
 use url::Url;
 
-/// For errors.
+/// The hint for invalid URIs.
 const FORMS: &str = "write aws:///KEY?REGION=R&…, gs:///projects/P/locations/L/keyRings/R/cryptoKeys/K?…, \
 azure-kms:///KEY/VERSION?…, vault://HOST:PORT/transit/KEY?… or pkcs11:token=T;object=KEY?module-path=/L.so&…; docs/ENCRYPTION.md has the parameters";
 
-/// The error for a URI. It never repeats a value.
+/// Builds the error for an invalid URI. It never quotes a value.
 pub(super) fn invalid(message: impl Into<String>) -> Fault {
     Fault::new(ErrorCode::InvalidArgument, message).hint(FORMS)
 }
 
-/// The parameters of a URI: each is taken by name, and what is left over is unknown.
+/// The parameters of a URI. Each is taken by name, and any that remain are unknown.
 pub(super) struct Parameters {
     scheme: String,
     values: BTreeMap<String, String>,
@@ -42,33 +42,33 @@ impl Parameters {
         })
     }
 
-    /// An optional parameter; an empty one counts as left out.
+    /// Takes an optional parameter. An empty value counts as absent.
     pub(super) fn take(&mut self, name: &str) -> Option<String> {
         self.values.remove(name).filter(|value| !value.is_empty())
     }
 
-    /// A required one.
+    /// Takes a required parameter.
     pub(super) fn need(&mut self, name: &str) -> Result<String, Fault> {
         let scheme = &self.scheme;
         let missing = format!("a {scheme}: URI needs the parameter {name}");
         self.take(name).ok_or_else(|| invalid(missing))
     }
 
-    /// An optional one that is secret.
+    /// Takes an optional secret parameter.
     pub(super) fn take_secret(&mut self, name: &str) -> Option<Secret> {
         let secret = Secret::new(self.take(name)?);
         self.secrets.push(secret.clone());
         Some(secret)
     }
 
-    /// A required one that is secret.
+    /// Takes a required secret parameter.
     pub(super) fn need_secret(&mut self, name: &str) -> Result<Secret, Fault> {
         let scheme = &self.scheme;
         let missing = format!("a {scheme}: URI needs the parameter {name}");
         self.take_secret(name).ok_or_else(|| invalid(missing))
     }
 
-    /// Whether the credentials are the process's own.
+    /// Returns whether to use the process's own credentials.
     pub(super) fn is_implicit(&mut self) -> Result<bool, Fault> {
         match self.take("AUTH").as_deref() {
             None | Some("specified") => Ok(false),

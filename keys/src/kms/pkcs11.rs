@@ -1,6 +1,7 @@
 //! Keys in PKCS#11 tokens: an AES key that never leaves the token wraps with AES-GCM.
 //!
-//! The library that the URI names is loaded into the coordinator, and called on its blocking threads.
+//! The library that the URI names is loaded into the coordinator, and called on its blocking
+//! threads.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -25,10 +26,11 @@ use super::{Kms, UnwrapOutcome};
 const IV: usize = 12;
 const TAG_BITS: u64 = 128;
 
-/// A library is initialised once in a process, and then stays.
+/// The loaded libraries. Each is initialised once per process and never unloaded.
 static LIBRARIES: Mutex<BTreeMap<String, Pkcs11>> = Mutex::new(BTreeMap::new());
 
-/// A key as a URI of RFC 7512 names it: `pkcs11:token=T;object=K?module-path=/L.so&pin-value=P` (or `pin-source=file:/F`).
+/// A key, parsed from an RFC 7512 URI: `pkcs11:token=T;object=K?module-path=/L.so&pin-value=P` (or
+/// `pin-source=file:/F`).
 #[derive(Clone)]
 pub(super) struct TokenKey {
     token: String,
@@ -63,7 +65,7 @@ fn attributes(text: &str, separator: char) -> Result<BTreeMap<String, String>, F
 }
 
 impl TokenKey {
-    /// Reads a URI, and which of its values are secret.
+    /// Parses a URI. Also returns its secret values.
     pub(super) fn read(text: &str) -> Result<(Self, Vec<Secret>), Fault> {
         let rest = text.strip_prefix("pkcs11:").unwrap_or(text);
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -138,7 +140,7 @@ impl TokenKey {
         Ok(library)
     }
 
-    /// A session in which the key can be used.
+    /// Opens a session in which the key can be used.
     fn session(&self, env: &Env) -> Result<Session, Fault> {
         let library = self.library(env)?;
         let slots = library
@@ -182,7 +184,7 @@ impl TokenKey {
         }
     }
 
-    /// What is done with the key, in a session of its own.
+    /// Runs `work` with the key, in a new session.
     fn with_key<T>(
         &self,
         env: &Env,
@@ -235,7 +237,7 @@ impl Kms for Token {
                     .encrypt(&mechanism, key, plain.as_ref())
                     .map_err(failed)?;
                 drop(mechanism);
-                // Some tokens choose the nonce themselves, and say which.
+                // Some tokens choose the nonce themselves, and return it in `used`.
                 Ok(Bytes::from([used.as_slice(), &sealed].concat()))
             })
         };
@@ -256,7 +258,8 @@ impl Kms for Token {
                 let mechanism = Mechanism::AesGcm(parameters.map_err(failed)?);
                 match session.decrypt(&mechanism, key, sealed) {
                     Ok(plain) => Ok(UnwrapOutcome::Key(Zeroizing::new(plain))),
-                    // Tokens say in many ways that the tag is wrong; what else is wrong was seen before.
+                    // Tokens report a wrong tag in many ways. Other problems would have shown up
+                    // earlier.
                     Err(Error::Pkcs11(
                         RvError::GeneralError
                         | RvError::EncryptedDataInvalid

@@ -4,7 +4,7 @@ use holdfast_types::{ErrorCode, Fault};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-/// The most of a service's own words that is repeated in an error.
+/// The maximum number of characters that an error quotes from a response.
 const MAX_WORDS: usize = 300;
 
 /// A service's response.
@@ -18,7 +18,7 @@ impl KmsResponse {
         (200..300).contains(&self.status)
     }
 
-    /// The answer as JSON.
+    /// Parses the body as JSON.
     pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self, who: &str) -> Result<T, Fault> {
         serde_json::from_slice(&self.body).map_err(|_| {
             Fault::new(
@@ -29,7 +29,7 @@ impl KmsResponse {
         })
     }
 
-    /// The text at a place in the answer's JSON; empty if there is none.
+    /// Returns the string at a JSON pointer in the body, or an empty string.
     pub(super) fn text_at(&self, pointer: &str) -> String {
         let json: Option<serde_json::Value> = serde_json::from_slice(&self.body).ok();
         let text = json
@@ -38,7 +38,7 @@ impl KmsResponse {
         text.unwrap_or_default().to_owned()
     }
 
-    /// What a refusal says, in the service's own words, cut.
+    /// Returns the body as one truncated line, for error messages.
     pub(super) fn words(&self) -> String {
         let text = String::from_utf8_lossy(&self.body);
         let kms_client: String = text.split_whitespace().collect::<Vec<_>>().join(" ");

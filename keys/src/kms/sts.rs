@@ -1,4 +1,4 @@
-//! Assuming a role of AWS: one after another, if there is a chain of them.
+//! Assumes an AWS role, or a chain of roles in order.
 
 use holdfast_types::{AssumeRoleResponse, AwsRole, ErrorCode, Fault};
 use http::Method;
@@ -20,7 +20,7 @@ pub(super) fn read_roles(text: &str) -> Result<Vec<AwsRole>, Fault> {
     })
 }
 
-/// Takes a role on.
+/// Assumes a role and returns its credentials.
 pub(super) async fn assume(
     kms_client: &KmsClient,
     endpoint: &str,

@@ -1,4 +1,4 @@
-//! KMS URIs, in CockroachDB's spelling, and two schemes of our own.
+//! KMS URIs in CockroachDB's syntax, plus two schemes of our own.
 
 use holdfast_env::Env;
 use holdfast_format::WrapKind;
@@ -12,16 +12,16 @@ use super::exchange::KmsEnvironment;
 use super::parameters::{Parameters, invalid};
 use super::{Kms, aws, azure, gcp, vault};
 
-/// What stands where a secret was.
+/// The replacement for a secret.
 const REDACTED: &str = "redacted";
 
-/// A key of a key management service, and how to get at it: checked, and shown without what is secret.
+/// A validated KMS key and the means to access it. Displayed without its secrets.
 #[derive(Clone)]
 pub struct KmsUri {
     kind: WrapKind,
     label: String,
     service: Service,
-    /// To be taken out of whatever a service says.
+    /// The secrets to redact from the service's errors.
     secrets: Vec<Secret>,
 }
 
@@ -42,19 +42,20 @@ impl fmt::Debug for KmsUri {
 }
 
 impl KmsUri {
-    /// What kind of service.
+    /// Returns the kind of service.
     #[must_use]
     pub fn kind(&self) -> WrapKind {
         self.kind
     }
 
-    /// The URI without anything but what tells the key from others: to be shown, stored, and compared.
+    /// Returns only the parts of the URI that identify the key, for display, storage and
+    /// comparison.
     #[must_use]
     pub fn label(&self) -> &str {
         &self.label
     }
 
-    /// Makes ready to ask the service.
+    /// Creates a client for the key.
     pub(crate) fn connect(
         &self,
         environment: &KmsEnvironment,
@@ -71,7 +72,7 @@ impl KmsUri {
         }
     }
 
-    /// An error of the service, with the URI's own secrets taken out of it.
+    /// Removes the URI's secrets from an error.
     pub(crate) fn redact(&self, mut fault: Fault) -> Fault {
         for secret in &self.secrets {
             if !secret.expose().is_empty() {
@@ -82,7 +83,7 @@ impl KmsUri {
     }
 }
 
-/// The path without its first slash, decoded.
+/// Returns the decoded path without its leading slash.
 fn path_of(url: &Url) -> Result<String, Fault> {
     let path = url.path().strip_prefix('/').unwrap_or(url.path());
     let decoded = percent_decode_str(path).decode_utf8();
@@ -108,7 +109,8 @@ fn refuse_host(url: &Url) -> Result<(), Fault> {
 impl FromStr for KmsUri {
     type Err = Fault;
 
-    /// Reads a URI. Unknown and contradictory parameters are errors, and no error repeats a value.
+    /// Parses a URI. Rejects unknown and contradictory parameters, and never quotes a value in an
+    /// error.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let text = text.trim();
         if text.starts_with("pkcs11:") {

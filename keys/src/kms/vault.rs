@@ -18,10 +18,10 @@ use super::parameters::{Parameters, invalid};
 use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
 
-/// The mount of AppRole logins unless told otherwise.
+/// The default mount for AppRole logins.
 const APPROLE: &str = "approle";
 
-/// A key as a URI names it.
+/// A Vault key, parsed from a URI.
 #[derive(Clone)]
 pub(super) struct VaultKey {
     authority: String,
@@ -286,7 +286,7 @@ impl Kms for Vault {
         if !answer.is_success() {
             return Err(refused(&who, "wrap a key", &VAULT, &answer));
         }
-        // Text of its own, with the version of the key in it.
+        // Vault's ciphertext is text in its own format, which includes the key version.
         let encrypted: Data<VaultCiphertext> = answer.json(&who)?;
         Ok(encrypted.data.ciphertext.into())
     }

@@ -1,11 +1,12 @@
-//! As much HTTP as it takes to set a server up.
+//! A minimal HTTP client for setting up servers.
 
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Asks a server on loopback; gives the status and the body, or `None` if there is no answer.
+/// Sends a request to a server on loopback. Returns the status and body, or `None` if there is no
+/// response.
 pub(crate) fn ask(
     port: u16,
     method: &str,

@@ -6,18 +6,19 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// How long a server may take to answer.
+/// The timeout for a server to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// A server. It ends when this is dropped, or when the test process ends: then the shell around it reads the end of its input.
+/// A server process. It exits when this is dropped or the test process ends, because its wrapper
+/// shell then reads the end of its input.
 #[derive(Debug)]
 pub(crate) struct Process(Child);
 
 impl Process {
-    /// Starts a program, with its output in a file of `directory`.
+    /// Starts a program, with its output in a file in `directory`.
     ///
     /// # Panics
-    /// It does not start.
+    /// If it does not start.
     pub(crate) fn start(
         program: &Path,
         arguments: &[&str],
@@ -44,10 +45,10 @@ impl Process {
         Self(command.spawn().expect("a shell"))
     }
 
-    /// Waits until the server answers.
+    /// Waits until the server is ready.
     ///
     /// # Panics
-    /// It does not; the message has what it said.
+    /// On timeout. The message includes the server's output.
     pub(crate) fn wait_until(&self, directory: &Path, is_ready: impl Fn() -> bool) {
         let start = Instant::now();
         while !is_ready() {
@@ -62,7 +63,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The end of its input is what the shell waits for.
+        // The shell exits when its input closes.
         drop(self.0.stdin.take());
         let _ = self.0.wait();
     }

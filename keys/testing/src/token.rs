@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// Where Debian has the library.
+/// The library's paths on Debian.
 const MODULES: [&str; 2] = [
     "/usr/lib/softhsm/libsofthsm2.so",
     "/usr/lib/x86_64-linux-gnu/softhsm/libsofthsm2.so",
 ];
-/// The user's PIN, which must be seen nowhere.
+/// The user's PIN, which must never appear in output.
 const PIN: &str = "8642097531";
 
 fn module() -> &'static str {
@@ -17,20 +17,21 @@ fn module() -> &'static str {
     module.expect("SoftHSM2 is not installed: run `apt-get install softhsm2`")
 }
 
-/// A token of SoftHSM2, in a directory of its own. A process whose environment names its configuration in `SOFTHSM2_CONF` can use it.
+/// A SoftHSM2 token in its own directory. To use it, a process sets `SOFTHSM2_CONF` to its
+/// configuration.
 #[derive(Debug)]
 pub struct SoftToken {
-    /// Of the one who made it.
+    /// Set only in the process that created the token.
     directory: Option<TempDir>,
     configuration: PathBuf,
     module: &'static str,
 }
 
 impl SoftToken {
-    /// The one that this process was started with.
+    /// Returns the token that this process was started with.
     ///
     /// # Panics
-    /// There is none.
+    /// If there is none.
     #[must_use]
     pub fn made() -> Self {
         let configuration = std::env::var_os("SOFTHSM2_CONF").expect("is set");
@@ -41,10 +42,10 @@ impl SoftToken {
         }
     }
 
-    /// Makes one.
+    /// Creates a token.
     ///
     /// # Panics
-    /// SoftHSM2 is not installed.
+    /// If SoftHSM2 is not installed.
     #[must_use]
     pub fn make(label: &str) -> Self {
         let module = module();
@@ -83,25 +84,25 @@ impl SoftToken {
         token
     }
 
-    /// The file that `SOFTHSM2_CONF` is to name.
+    /// Returns the file for `SOFTHSM2_CONF`.
     #[must_use]
     pub fn configuration(&self) -> &Path {
         &self.configuration
     }
 
-    /// Whether this process made it, and takes it away.
+    /// Returns whether this process created the token, and will remove it.
     #[must_use]
     pub fn is_own(&self) -> bool {
         self.directory.is_some()
     }
 
-    /// The library.
+    /// Returns the library's path.
     #[must_use]
     pub fn module(&self) -> &'static str {
         self.module
     }
 
-    /// The PIN.
+    /// Returns the PIN.
     #[must_use]
     pub fn pin(&self) -> &'static str {
         PIN

@@ -1,4 +1,4 @@
-//! The cluster's identity, its settings, and which commands its coordinators read.
+//! The cluster's identity, settings and command level.
 
 use holdfast_types::{ClusterId, Digest, ErrorCode, Fault};
 

@@ -1,11 +1,12 @@
-//! Layers are merged: only those of one line, from the end of one layer to the end of another.
+//! Validation of compactions, which merge consecutive layers of one line.
 
 use holdfast_types::{BackupSpec, ErrorCode, Fault};
 
 use super::Apply;
 
 impl Apply<'_> {
-    /// The layers must be known, so that the catalogue can tell what was merged from what was backed up: the next incremental continues that.
+    /// Checks a compaction. Its layers must be in the catalogue, so that the catalogue can tell
+    /// merged layers from originals. The next incremental continues the original.
     pub(super) fn check_compaction(&self, spec: &BackupSpec) -> Result<(), Fault> {
         let invalid = |what: &str| Err(Fault::new(ErrorCode::InvalidArgument, what));
         let Some(parent) = &spec.parent else {

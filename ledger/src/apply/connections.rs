@@ -7,9 +7,9 @@ use holdfast_types::{
 use super::Apply;
 use crate::outcome::Outcome;
 
-/// Connections of a cluster: each is read with every snapshot.
+/// The maximum number of connections. Every snapshot includes them all.
 const MAX_CONNECTIONS: usize = 10_000;
-/// Bytes of one, sealed.
+/// The maximum length of a sealed connection, in bytes.
 const MAX_BYTES: usize = 64 << 10;
 
 impl Apply<'_> {
@@ -62,12 +62,13 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Requires that all connections of a job exist: from now on they cannot be dropped.
+    /// Checks that all of a job's connections exist. They cannot be dropped while the job uses
+    /// them.
     pub(super) fn check_connections(&self, spec: &JobSpec) -> Result<(), Fault> {
         self.check_reachable(spec.access())
     }
 
-    /// The same of whatever else reaches a collection.
+    /// Checks that all connections used to reach a collection exist.
     pub(super) fn check_reachable(&self, access: &CollectionAccess) -> Result<(), Fault> {
         let mut used = access.connections.iter();
         match used.find(|name| !self.ledger.connections.contains_key(name)) {
@@ -76,7 +77,7 @@ impl Apply<'_> {
         }
     }
 
-    /// Requires that no unfinished job and no schedule reaches its collection through a connection.
+    /// Checks that no unfinished job and no schedule uses the connection.
     fn check_unused(&self, name: &ConnectionName, what: &str) -> Result<(), Fault> {
         let mut schedules = self.ledger.schedules.values();
         if let Some(schedule) = schedules.find(|it| it.template.access.connections.contains(name)) {

@@ -6,7 +6,7 @@ use super::Apply;
 use crate::job::{FailureReason, JobError};
 use crate::outcome::Outcome;
 
-/// The longest reason that is kept with a job, in bytes: it is shown, replicated and stored.
+/// The maximum length of a job's reason, in bytes. It is displayed, replicated and stored.
 const MAX_REASON_BYTES: usize = 4096;
 
 impl Apply<'_> {
@@ -48,7 +48,7 @@ impl Apply<'_> {
 
     pub(super) fn fail_job_command(&mut self, id: JobId, fault: &Fault) -> Result<Outcome, Fault> {
         let job = self.job_mut(id)?;
-        // What cannot be removed is not waited for. The chain keeps its mark.
+        // Stop waiting for a chain that cannot be removed. It keeps its expiry marker.
         let expiring = job.expiry_mut().and_then(|expiry| expiry.expiring.take());
         let gives_up = expiring.is_some() && job.state == JobState::CancelRequested;
         if !gives_up {
@@ -59,7 +59,7 @@ impl Apply<'_> {
         Ok(Outcome::State(self.job(id)?.state))
     }
 
-    /// A permanent error: every lease is revoked, and what was done is to be undone.
+    /// Fails a job permanently: revokes every lease and starts reverting its work.
     pub(super) fn fail_job(&mut self, id: JobId, fault: Fault) -> Result<(), Fault> {
         self.fire(id, JobEvent::Fail)?;
         self.revoke_leases(id);
@@ -68,7 +68,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Remembers an error with a job, for show.
+    /// Records an error with a job, for display.
     pub(super) fn note_error(&mut self, id: JobId, task: Option<u32>, fault: Fault) {
         let at = self.at;
         if let Some(job) = self.known(id) {

@@ -1,4 +1,4 @@
-//! Chains are removed: which jobs exclude each other, and what is told of each chain.
+//! Expiry of chains: conflicts between jobs, and the progress on each chain.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,8 @@ use crate::job_body::ExpiredChain;
 use crate::outcome::Outcome;
 
 impl Apply<'_> {
-    /// An expiry is only accepted while nobody needs any of its chains. From then on nobody can begin to.
+    /// Accepts an expiry only if none of its chains is in use. After that, nothing can start to use
+    /// them.
     pub(super) fn check_expiry(&self, spec: &ExpireSpec) -> Result<(), Fault> {
         let invalid = |what: String| Err(Fault::new(ErrorCode::InvalidArgument, what));
         if spec.chains.is_empty() {
@@ -42,7 +43,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Nobody writes to or reads from a chain that is about to go.
+    /// Refuses a job that would read or write a chain that is being removed.
     pub(super) fn check_not_expiring(&self, spec: &JobSpec) -> Result<(), Fault> {
         if spec.kind() == JobKind::Expire {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Leases are given.
+//! Granting of leases.
 
 use holdfast_types::{Epoch, ErrorCode, Fault};
 

@@ -1,9 +1,11 @@
-//! Relations that a settling span tells of before its end, because they are too many for one report.
+//! Relations that a settling span reports in advance, because they do not fit in one report.
 //!
 //! # Invariants
-//! * They stand among those that were settled, and count with the span's last checkpoint: until then the job has spans to do.
-//! * A new lease begins anew: what the one before had told is forgotten. A batch that comes twice counts once.
-//! * They are no progress: a span that fails behind them each time has failed as often.
+//! * They are stored with the settled relations, but count only with the span's last checkpoint.
+//!   Until then the job has unfinished spans.
+//! * A new lease discards the relations that the previous one reported. A repeated batch counts
+//!   once.
+//! * They are not progress, so they do not reset the span's failure count.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use holdfast_types::{ErrorCode, Fault, Relation, RelationId, TaskId};
 use super::Apply;
 
 impl Apply<'_> {
-    /// Takes some of the relations of a settling span's database.
+    /// Records a batch of the relations of a settling span's database.
     pub(super) fn take_held(&mut self, task: TaskId, relations: &[Relation]) -> Result<(), Fault> {
         let job = self.job_mut(task.job)?;
         let refuse = |what: &str| {
@@ -37,12 +39,12 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Forgets what an earlier lease of a settling span had told.
+    /// Discards the relations that an earlier lease of a settling span reported.
     pub(super) fn forget_held(&mut self, task: TaskId) {
         let Some(job) = self.known(task.job) else {
             return;
         };
-        // One that was never leased has told nothing.
+        // A task that was never leased has reported nothing.
         if !job.settles(task.index) || job.tasks.active(task.index).is_none() {
             return;
         }

@@ -1,4 +1,5 @@
-//! Holds pass from job to chain and from job to job; in the end they are released member by member, and then forgotten.
+//! The life cycle of holds. They pass from job to chain and from job to job, and are finally
+//! released on each member and forgotten.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use crate::hold::{ChainHold, HoldRecord};
 use crate::outcome::Outcome;
 
 impl Apply<'_> {
-    /// The hold of a new backup: one of its own, or its chain's; none of a compaction.
+    /// Returns the hold for a new backup: a new one, or its chain's. A compaction has none.
     pub(super) fn take_hold(
         &mut self,
         job: JobId,
@@ -47,8 +48,8 @@ impl Apply<'_> {
         }
     }
 
-    /// Whether a backup may go on with its chain's hold. The hold may be behind the chain's newest layer: one whose job was cancelled while its
-    /// manifest was written.
+    /// Checks that a backup may use its chain's hold. The hold may lag behind the newest layer, if
+    /// that layer's job was cancelled while writing its manifest.
     pub(super) fn check_hold(&self, spec: &BackupSpec) -> Result<(), Fault> {
         let HoldUse::Chain(id) = spec.hold else {
             return Ok(());
@@ -74,7 +75,7 @@ impl Apply<'_> {
         .hint("take a full backup: it starts a new chain"))
     }
 
-    /// The job is terminal: its hold is the chain's from now on, or it is to be released.
+    /// Passes a terminal job's hold to its chain, or starts releasing it.
     pub(super) fn end_hold_of(&mut self, id: JobId) {
         let Some(job) = self.known(id) else { return };
         let Some(hold) = job.hold else { return };
@@ -85,7 +86,7 @@ impl Apply<'_> {
         let succeeded = job.state == JobState::Succeeded;
         let end = job.end(spec);
         let placed = job.placed_on();
-        // A member that had nothing of what was backed up has no end of its own, and nothing to let go of.
+        // A member with none of the target has no end position, and no history to release.
         let reached: BTreeMap<MemberName, Position> = (0u32..)
             .zip(&spec.members)
             .filter_map(|(index, member)| {
@@ -99,7 +100,7 @@ impl Apply<'_> {
             .collect();
         let can_follow = job.keeps_history();
         match spec.hold {
-            // It had none.
+            // A compaction has no hold.
             HoldUse::Merge(_) => {}
             HoldUse::Job => self.begin_release(hold, placed),
             HoldUse::StartChain if !succeeded || !can_follow => self.begin_release(hold, placed),
@@ -116,7 +117,7 @@ impl Apply<'_> {
         }
     }
 
-    /// The chain has a new layer, up to whose end history may go.
+    /// Moves the hold to the chain's new layer. History up to the layer's end may be discarded.
     fn pass_to_chain(
         &mut self,
         hold: HoldId,
@@ -138,8 +139,8 @@ impl Apply<'_> {
         self.holds.insert(hold);
     }
 
-    /// A source keeps history for one chain in each collection: the one that was started last. Holds of earlier chains go, as soon as
-    /// no job uses them.
+    /// Releases the holds of earlier chains once no job uses them. For each collection, a source
+    /// keeps history only for the chain that was started last.
     fn release_superseded(&mut self, of: HoldId) {
         let Some(record) = self.ledger.holds.get(&of) else {
             return;
@@ -185,7 +186,7 @@ impl Apply<'_> {
         self.forget_released_hold(id);
     }
 
-    /// An operator gives a chain's hold up.
+    /// Drops a chain's hold at an operator's request.
     pub(super) fn drop_hold(&mut self, id: HoldId) -> Result<Outcome, Fault> {
         let Some(hold) = self.ledger.holds.get(&id) else {
             return Err(
@@ -207,7 +208,7 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// A member knows that a chain's layer is durable.
+    /// Records that a member has advanced the hold to a durable layer.
     pub(super) fn hold_advanced(
         &mut self,
         id: HoldId,

@@ -1,4 +1,4 @@
-//! How long the chains of schedules are kept, and when it is looked for those that are not any longer.
+//! Retention of schedules' chains, and when an expiry becomes due.
 
 use holdfast_types::{
     ErrorCode, ExpireSpec, Fault, JobKind, KeepChange, Millis, RequestKey, ScheduleId,
@@ -9,11 +9,13 @@ use super::Apply;
 use crate::keep::{KeepRecord, LastExpiry};
 use crate::outcome::Outcome;
 
-/// After an incrementals' success it is looked for what has expired only if it was not for so long: each look reads the whole collection.
+/// The minimum time since the last expiry before an incremental triggers another. Each expiry reads
+/// the whole collection.
 const PAUSE: Millis = Millis(3_600_000);
 
 impl Apply<'_> {
-    /// What is said holds from the next success on, so that a slip can be put right.
+    /// Changes the retention. It takes effect at the next successful run, so that a mistake can be
+    /// corrected.
     pub(super) fn keep_chains(
         &mut self,
         id: ScheduleId,
@@ -40,7 +42,7 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// A run has succeeded: what is older may be kept no longer.
+    /// Makes an expiry due after a successful run, because older chains may have expired.
     pub(super) fn look_for_expired(
         &mut self,
         schedule: ScheduleId,
@@ -58,7 +60,7 @@ impl Apply<'_> {
         let last = record.last.as_ref().map(|(due, _)| *due);
         let is_time = last.is_none_or(|last| at.since(last) >= PAUSE);
         if record.due.is_none() && (layer == ScheduledLayer::Full || is_time) {
-            // Never twice the same: the expiry's request key is made of it.
+            // The due time must be unique, because the expiry's request key contains it.
             let floor = last.map(|last| last.plus(Millis(1)));
             record.due = Some(floor.map_or(at, |floor| floor.max(at)));
         }
@@ -82,7 +84,7 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Of expiries that schedules bring about, one at a time removes chains of a collection.
+    /// Refuses a scheduled expiry while another expiry runs on the same collection.
     pub(super) fn check_turn(
         &self,
         spec: &ExpireSpec,

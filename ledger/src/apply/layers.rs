@@ -1,4 +1,4 @@
-//! A backup's file list and manifest become durable.
+//! Records that a backup's file list and manifest are durable.
 
 use std::sync::Arc;
 
@@ -57,7 +57,8 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// The layer exists as soon as its manifest does, whatever has become of its job in the meantime; the job succeeds if it may.
+    /// Records a committed layer. The layer exists once its manifest does, whatever the job's
+    /// state. The job succeeds if it still can.
     pub(super) fn layer_committed(
         &mut self,
         id: JobId,

@@ -5,7 +5,8 @@ use holdfast_types::{Epoch, JobId, TaskId};
 use super::Apply;
 
 impl Apply<'_> {
-    /// Ends a lease; the task is ready again. `lost` says that its holder may have had work in flight that will be done again.
+    /// Ends a lease, which makes the task ready again. `lost` means that the holder may have had
+    /// work in flight, which will be redone.
     pub(super) fn end_lease(&mut self, task: TaskId, lost: bool) {
         if self.ledger.unbind_lease(task).is_some() {
             self.dispatch = true;
@@ -18,8 +19,8 @@ impl Apply<'_> {
         }
     }
 
-    /// Revokes every lease of a job: the epochs grow, so that nothing more is accepted under the old ones. The leases linger until
-    /// their workers have said that they stopped.
+    /// Revokes every lease of a job, and increments the epochs so that reports under the old ones
+    /// are refused. The leases linger until their workers confirm that they stopped.
     pub(super) fn revoke_leases(&mut self, id: JobId) {
         let Some(job) = self.known(id) else { return };
         let leased: Vec<u32> = job.tasks.leased().iter().copied().collect();
@@ -40,7 +41,7 @@ impl Apply<'_> {
         }
     }
 
-    /// A worker has stopped a revoked task. Returns whether there was such a lease.
+    /// Records that a worker has stopped a revoked task. Returns whether the lease existed.
     pub(super) fn end_lingering(&mut self, task: TaskId, epoch: Epoch) -> bool {
         let Some(lease) = self
             .known(task.job)

@@ -1,4 +1,5 @@
-//! How jobs move by themselves: through their phases, to rest when their last lease is gone, and to their end.
+//! Automatic transitions of jobs: through their phases, to a halt when their last lease ends, and
+//! to a terminal state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::settings::Setting;
 const MISSING_SHOWN: usize = 5;
 
 impl Apply<'_> {
-    /// Makes an event happen to a job, if its state allows. The one place where a job's state changes.
+    /// Applies an event to a job, if its state allows it. Only this function changes a job's state.
     pub(super) fn fire(&mut self, id: JobId, event: JobEvent) -> Result<EventOutcome, Fault> {
         let at = self.at;
         let job = self.job_mut(id)?;
@@ -33,9 +34,9 @@ impl Apply<'_> {
         Ok(event_outcome)
     }
 
-    /// Lets a job go as far as it can by itself. Called after every change; idempotent.
+    /// Makes all automatic transitions that are possible. Called after every change; idempotent.
     pub(super) fn settle(&mut self, id: JobId) {
-        // Every round changes the state or the phase, forwards only, so this ends.
+        // This terminates, because every round moves the state or the phase forwards.
         while self.settle_once(id) {}
         if let Some(job) = self.ledger.jobs.get(&id)
             && !job.needs_attention()
@@ -49,7 +50,8 @@ impl Apply<'_> {
             return false;
         };
         match job.state {
-            // A pause that came while the manifest was being written, and too late: the layer is there, and nothing is left to do.
+            // The pause arrived during the manifest write, too late. The layer exists, and no work
+            // remains.
             JobState::PauseRequested | JobState::Paused
                 if job.is_committed() && job.failure_reason.is_none() =>
             {
@@ -83,8 +85,8 @@ impl Apply<'_> {
             | JobState::Failed
             | JobState::Canceled
             | JobState::RevertFailed => {
-                // Lingering leases may just have ended, and with them what the sweep waited for and what holds of the job did: also one that has
-                // passed to a chain, and is to be released all the same.
+                // The last lingering lease may just have ended. That unblocks the sweep and the
+                // release of the job's holds, including one that has passed to a chain.
                 if job.lingering.is_empty() {
                     self.moved.insert(id);
                     let holds = self.ledger.holds.values();
@@ -99,7 +101,7 @@ impl Apply<'_> {
         matches!(self.fire(id, event), Ok(EventOutcome::Move(_)))
     }
 
-    /// Takes a running job to its next phase when the present one has nothing left to do.
+    /// Moves a running job to its next phase when the current one is complete.
     fn advance(&mut self, id: JobId) -> bool {
         let at = self.at;
         let Some(job) = self.known(id) else {
@@ -120,7 +122,7 @@ impl Apply<'_> {
                 self.moved.insert(id);
                 if let Some(fault) = missing {
                     self.note_error(id, None, fault.clone());
-                    // It runs, so that it can fail.
+                    // Cannot be refused, because the job is running.
                     let _ = self.fail_job(id, fault);
                 }
                 true
@@ -144,7 +146,7 @@ impl Apply<'_> {
         }
     }
 
-    /// What is left once every span is transferred.
+    /// Performs the steps that remain once every span is transferred.
     fn finish(&mut self, id: JobId) -> bool {
         let limit = self.ledger.settings.get(Setting::PartListThreshold);
         let Some(job) = self.known(id) else {
@@ -180,8 +182,8 @@ impl Apply<'_> {
         moved
     }
 
-    /// The job can only be undone: its forward work is forgotten. A restore has something to undo on every member whose plan was ever
-    /// leased, for that is what makes tables.
+    /// Starts reverting a job, and discards its remaining work. A restore reverts on every member
+    /// whose plan task was ever leased, because planning creates the tables.
     pub(super) fn begin_reverting(&mut self, id: JobId) {
         let Some(job) = self.known(id) else { return };
         if job.state != JobState::Reverting {
@@ -197,14 +199,15 @@ impl Apply<'_> {
             Vec::new()
         };
         job.tasks.begin_reverting(members);
-        // The manifest of a job that was committing may have become durable: then it is that of a layer after all.
+        // Keep the parts of a committing job: its manifest may be durable, and then the layer
+        // exists.
         if let Some(backup) = job.backup_mut() {
             backup.list.clear(backup.committing);
         }
         self.moved.insert(id);
     }
 
-    /// The job is terminal: only what is shown of it stays, and what is still to be cleared away.
+    /// Trims a terminal job to the state needed for display and clean-up.
     pub(super) fn end_job(&mut self, id: JobId) {
         let at = self.at;
         let Some(job) = self.known(id) else { return };
@@ -224,7 +227,7 @@ impl Apply<'_> {
                 JobBody::Expire(expiry) => expiry.expiring = None,
                 JobBody::Restore(_) | JobBody::Verify(_) => {}
             }
-            // What a backup has left is swept first, and for that its manifest is read.
+            // A backup keeps its key until the sweep, which must read its manifest.
             if job.kind() != JobKind::Backup {
                 job.forget_key();
             }
@@ -249,9 +252,10 @@ fn begin_transferring(job: &mut crate::job::Job) {
     }
 }
 
-/// The error for names in a backup's target that no member has. One member of several need not have all of them, so only now, when all
-/// members have described themselves, it is known; a single member says so itself. What a chain covers may have been dropped since,
-/// where only the end tells what there is.
+/// Returns an error if a backup's target has names that no member has. In a source with several
+/// members each may lack some names, so this can be checked only after all have planned. A single
+/// member reports the error itself. Log-based incrementals are exempt: their objects may have been
+/// dropped, and only the end of the layer shows what exists.
 fn missing_everywhere(job: &crate::job::Job) -> Option<Fault> {
     let JobSpec::Backup(spec) = job.spec.as_ref() else {
         return None;
@@ -304,7 +308,7 @@ fn missing_everywhere(job: &crate::job::Job) -> Option<Fault> {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    // What a log's members have now is what counts.
+    // A log-based source is read as of now, so the error gives no time.
     let when = match spec.kind.is_logged() {
         true => String::new(),
         false => format!(" at {}", spec.end),
@@ -322,7 +326,7 @@ fn missing_everywhere(job: &crate::job::Job) -> Option<Fault> {
     })
 }
 
-/// The error for an illegal event, with the way out.
+/// Builds the error for an illegal event, with a hint.
 fn explain(id: JobId, illegal: IllegalTransition) -> Fault {
     let fault = Fault::new(ErrorCode::FailedPrecondition, illegal.to_string())
         .context(format_args!("job {id}"));

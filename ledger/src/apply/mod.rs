@@ -1,4 +1,5 @@
-//! One file per group of commands. Everything here is a plain function of the state and the command.
+//! Applies commands, with one file per group. Everything here is a pure function of the state and
+//! the command.
 
 mod access;
 mod cluster;
@@ -35,7 +36,7 @@ use crate::ledger::Ledger;
 use crate::outcome::Outcome;
 use crate::pending::pending_for_job;
 
-/// One command being applied: the state, the proposer's time, and what became pending on the way.
+/// The context of one command: the state, the proposer's time, and the effects that became pending.
 #[derive(Debug)]
 pub(crate) struct Apply<'a> {
     ledger: &'a mut Ledger,
@@ -46,7 +47,8 @@ pub(crate) struct Apply<'a> {
     moved: BTreeSet<JobId>,
     /// Holds whose release became pending.
     holds: BTreeSet<HoldId>,
-    /// A slot came free or a task became ready somewhere: every job with ready tasks is worth a look.
+    /// Whether a slot became free or a task became ready, so that every job with ready tasks needs
+    /// dispatching.
     dispatch: bool,
 }
 
@@ -83,7 +85,7 @@ impl<'a> Apply<'a> {
 
     fn perform_one(&mut self, action: &Action) -> Outcome {
         let result = match action {
-            // Handled by `perform`; an empty one is the only batch that could be meant here.
+            // Unreachable in practice: `perform` handles batches.
             Action::Batch(_) => Ok(Outcome::NoOp),
             Action::InitCluster { cluster } => self.init_cluster(*cluster),
             Action::SetSetting { name, value } => self.set_setting(name, *value),
@@ -189,7 +191,7 @@ impl<'a> Apply<'a> {
         result.unwrap_or_else(Outcome::Refused)
     }
 
-    /// What became pending, in a fixed order, each once.
+    /// Returns the effects that became pending, in a fixed order and without duplicates.
     pub(crate) fn into_effects(self) -> Vec<Effect> {
         let mut effects = Vec::new();
         for job in &self.moved {
@@ -200,7 +202,7 @@ impl<'a> Apply<'a> {
         for &hold in &self.holds {
             self.ledger.pending_for_hold(hold, &mut effects);
         }
-        // There are hardly ever any, and the end of any job may make one due.
+        // Always check former holds: they are rare, and the end of any job may make one due.
         self.ledger.pending_for_former_holds(&mut effects);
         if self.dispatch {
             effects.extend(
@@ -221,7 +223,7 @@ impl<'a> Apply<'a> {
         self.ledger.jobs.get_mut(&id).ok_or_else(|| unknown_job(id))
     }
 
-    /// The job of a task that was found before.
+    /// Looks up a job that is expected to exist.
     fn known(&mut self, id: JobId) -> Option<&mut Job> {
         self.ledger.jobs.get_mut(&id)
     }

@@ -1,4 +1,5 @@
-//! Sources change while holds are on their members' servers. What a member leaves behind is released there.
+//! Changes to sources whose servers have holds. A hold is released on the server that its member
+//! has left.
 
 use holdfast_types::{ErrorCode, Fault, HoldId, MemberName, MemberRecord, SourceRecord};
 
@@ -7,7 +8,8 @@ use crate::hold::FormerHold;
 use crate::outcome::Outcome;
 
 impl Apply<'_> {
-    /// A job needs its members, and where they are decides which workers and stores it has.
+    /// Checks that the members of live jobs stay, with the same locality. The locality determines a
+    /// job's workers and stores.
     pub(super) fn check_stays_for_jobs(&self, source: &SourceRecord) -> Result<(), Fault> {
         let stays = |member: &&MemberRecord| {
             let mut members = source.members.iter();
@@ -32,14 +34,14 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Notes the holds that may be on servers which members are no longer reached at. Holds of an `mvcc` store cost nobody's disk without end, and its address
-    /// says nothing of which store it is.
+    /// Records the holds that may remain at members' former addresses. Skips `mvcc` stores: their
+    /// holds cannot use unlimited disk, and an address does not identify the store.
     pub(super) fn leave_servers(&mut self, before: &SourceRecord, after: &[MemberRecord]) {
         let is_reached = |name: &MemberName, address: &str| {
             let mut after = after.iter();
             after.any(|it| it.name == *name && it.address == address)
         };
-        // A member that comes back has what it left.
+        // A member that returns to an address takes back its holds there.
         self.ledger.former_holds.retain(|_, former| {
             former.source != before.name || !is_reached(&former.member.name, &former.member.address)
         });
@@ -66,7 +68,7 @@ impl Apply<'_> {
         }
     }
 
-    /// Whether a hold may have been placed on a member, and not yet been released there.
+    /// Returns whether a hold may have been placed on a member, and not yet released.
     fn may_be_on(&self, hold: HoldId, member: &MemberName) -> bool {
         let Some(hold) = self.ledger.holds.get(&hold) else {
             return false;
@@ -79,7 +81,7 @@ impl Apply<'_> {
         }
     }
 
-    /// A server that a member has left keeps a hold no longer.
+    /// Records that a hold was released on a member's former server.
     pub(super) fn former_hold_released(
         &mut self,
         hold: HoldId,

@@ -1,4 +1,4 @@
-//! Whoever is away, slow or full is waited for, up to the job's limit.
+//! Outages: a job waits for an unreachable, slow or full party, up to the job's limit.
 
 use holdfast_types::{ErrorCode, Fault, JobId, JobState, Millis, Party, TaskId};
 
@@ -8,13 +8,14 @@ use crate::outage::Outage;
 use crate::outcome::Outcome;
 
 impl Apply<'_> {
-    /// A task failed. Its job waits for whoever is to blame, and fails if waiting cannot mend it.
+    /// Handles a task's failure. The job waits for the responsible party, and fails if waiting
+    /// cannot help.
     pub(super) fn task_failed_by(&mut self, task: TaskId, party: Option<Party>, fault: &Fault) {
         let at = self.at;
         let lease = (self.ledger.jobs.get(&task.job)).and_then(|job| job.tasks.lease(task.index));
         let worker = lease.map(|lease| lease.worker.clone());
         self.end_lease(task, true);
-        // A worker that was told to stop, or stopped by itself, has not failed.
+        // A cancelled task is not a failure, whether the worker stopped on request or by itself.
         if fault.code == ErrorCode::Cancelled {
             return self.settle(task.job);
         }
@@ -37,7 +38,8 @@ impl Apply<'_> {
         self.wait_or_fail(task.job, outage);
     }
 
-    /// The leader cannot do something for a job, or finds no worker for a part of it.
+    /// Records that the leader cannot perform an effect for a job, or finds no worker for a part of
+    /// it.
     pub(super) fn job_waits(
         &mut self,
         id: JobId,
@@ -73,7 +75,8 @@ impl Apply<'_> {
             let is_known = job.outages.iter().any(|known| known.is_of(&failed));
             let outage = job.wait_for(failed);
             let last = (outage.waited >= limit).then(|| outage.given_up(job, limit));
-            // Of a long outage its beginning and its end are kept, and of one that the leader tells of only the end.
+            // Record only the first and last error of an outage, and only the last if the leader
+            // reported it.
             if last.is_none() && !is_known && outage.worker.is_some() {
                 self.note_error(id, None, outage.fault);
             }
@@ -87,7 +90,7 @@ impl Apply<'_> {
                 self.revert_failed(id);
             }
             Some(fault) => {
-                // Refused if the job is about to be undone anyway.
+                // This is refused if the job is about to be reverted anyway.
                 let _ = self.fail_job_command(id, &fault);
             }
             None => {}

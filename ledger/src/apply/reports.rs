@@ -1,24 +1,24 @@
-//! What workers say of the tasks they hold.
+//! Workers' reports about their tasks.
 //!
-//! Every report is judged by its epoch first, and a checkpoint then by where it starts:
+//! Every report is checked by its epoch first. A checkpoint is then checked by where it starts.
 //!
-//! | the report | is |
+//! | report | outcome |
 //! |---|---|
-//! | is of a lease that is not current | `Stale` |
-//! | is of a lease that was revoked because the job failed | `Stale`; `Released`, `Done`, `Failed` and `FailedBy` end the wait for that worker |
-//! | repeats the last report of a task that it finished (same epoch) | `Accepted`, no change; `Stale` once the task is forgotten |
+//! | its lease is not current | `Stale` |
+//! | its lease was revoked because the job failed | `Stale`; `Released`, `Done`, `Failed` and `FailedBy` end the wait for that worker |
+//! | repeats the report that finished the task (same epoch) | `Accepted`, no change; `Stale` once the task is forgotten |
 //! | `Released`, after the lease ended under the same epoch | `Accepted`, no change |
 //! | checkpoint: `from` is the frontier | `Accepted`: the frontier moves to `to` |
-//! | checkpoint: `to` is the frontier, `from` is not, not `last` | `Accepted`, no change: a repetition after a lost answer |
+//! | checkpoint: `to` is the frontier, `from` is not, not `last` | `Accepted`, no change: a retry after a lost response |
 //! | checkpoint: anything else | `Refused` |
 //! | checkpoint: `last`, but `to` is not the span's end | `Refused` |
 //! | checkpoint: not `last`, but `to` is the open end, or `to` is `from` | `Refused` |
-//! | plan batch: the next in sequence, and it tiles | `Accepted` |
+//! | plan batch: the next in sequence, without gaps or overlaps | `Accepted` |
 //! | plan batch: an earlier one of the same lease | `Accepted`, no change |
 //! | plan batch: anything else | `Refused` |
-//! | findings | as the checkpoint in them; `Refused` of anything but a verification |
-//! | notes, problems | `Accepted`: those that are new are kept, as long as there is room |
-//! | of a kind that does not fit the task | `Refused` |
+//! | findings | as their checkpoint; `Refused` unless the job is a verification |
+//! | notes, problems | `Accepted`: new ones are kept, up to a limit |
+//! | its kind does not fit the task | `Refused` |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,11 +41,11 @@ use crate::tasks::{TaskEntry, TaskIndex};
 enum EpochStatus {
     /// The lease is current.
     Current,
-    /// The lease ended when the task was finished under it.
+    /// The task finished under this lease.
     Finished,
-    /// The lease ended otherwise, and there was none after it.
+    /// The lease ended in another way, and no newer one was granted.
     Ended,
-    /// The lease was revoked, and its worker has not been known to stop.
+    /// The lease was revoked, and its worker has not confirmed that it stopped.
     Lingering,
     /// None of these.
     Stale,
@@ -109,7 +109,7 @@ impl Apply<'_> {
         self.settle(task.job);
     }
 
-    /// Takes a report under a current lease.
+    /// Applies a report under a current lease.
     fn take(&mut self, report: &Report) -> Result<(), Fault> {
         let task = report.task;
         let place = self.job(task.job)?.tasks.locate(task.index);
@@ -245,7 +245,7 @@ impl Apply<'_> {
         self.settle(task.job);
     }
 
-    /// The worker's side of a lease that ended with its task.
+    /// Removes a finished task's lease from its worker.
     fn forget_lease(&mut self, task: TaskId, lease: &crate::tasks::Lease) {
         if let Some(worker) = self.ledger.workers.get_mut(&lease.worker) {
             worker.leases.remove(&task);
@@ -327,11 +327,12 @@ impl Apply<'_> {
         self.settle(task.job);
     }
 
-    /// A task failed, as older releases say it: it is tried again a few times, and a full disk pauses its job.
+    /// Handles a task failure in the form that older releases report. The task is retried a few
+    /// times, and a full disk pauses the job.
     fn task_failed(&mut self, task: TaskId, fault: &Fault) {
         let at = self.at;
         let most = self.ledger.settings.get(Setting::MaxTaskAttempts);
-        // A worker that was told to stop, or stopped by itself, has not failed.
+        // A cancelled task is not a failure, whether the worker stopped on request or by itself.
         let cancelled = fault.code == ErrorCode::Cancelled;
         self.end_lease(task, true);
         if cancelled {
@@ -378,7 +379,8 @@ impl Apply<'_> {
         } else {
             fault
         };
-        // The state was looked at: running, or about to pause, and still able to succeed.
+        // Cannot be refused: the caller checked that the job is running or pausing, and can still
+        // succeed.
         let _ = self.fail_job(task.job, fault);
     }
 
@@ -390,10 +392,10 @@ impl Apply<'_> {
     }
 }
 
-/// The error of a task, with what the task is about.
+/// Adds a description of the task to its error.
 pub(super) fn say_where(job: &Job, index: u32, fault: &Fault) -> Fault {
     let place = job.describe_task(index);
-    // Most of what a worker was doing names its member, and what it was busy with.
+    // Most worker errors already name the member and the operation.
     let member = place.split(',').next().unwrap_or(&place);
     match fault.message.contains(member) {
         true => fault.clone(),
@@ -420,7 +422,7 @@ fn epoch_status(job: &Job, index: u32, epoch: Epoch) -> EpochStatus {
     }
 }
 
-/// Whether a checkpoint brings something new. See the module's table.
+/// Validates a checkpoint by the rules in the module's table. Returns `false` for a repeated one.
 fn judge(job: &Job, task: TaskId, checkpoint: &Checkpoint) -> Result<bool, Fault> {
     let refuse = |what: &str| {
         Err(Fault::new(
@@ -442,7 +444,7 @@ fn judge(job: &Job, task: TaskId, checkpoint: &Checkpoint) -> Result<bool, Fault
         return refuse("it reaches the open end and is not the last one");
     }
     if checkpoint.from != active.frontier {
-        // A repeated last checkpoint never comes here: its task is finished.
+        // A repeated last checkpoint never gets here, because its task is finished.
         if checkpoint.to == active.frontier && !checkpoint.last {
             return Ok(false);
         }
@@ -465,7 +467,8 @@ fn judge(job: &Job, task: TaskId, checkpoint: &Checkpoint) -> Result<bool, Fault
     Ok(true)
 }
 
-/// Whether what a settling span has found can stand in a layer of the job: a manifest that cannot be written would be tried for ever.
+/// Checks that a settling span's result is valid in the job's layer. A manifest that cannot be
+/// encoded would be retried for ever.
 fn check_settled(job: &Job, task: TaskId, settled: &SettledDatabase) -> Result<(), &'static str> {
     let JobSpec::Backup(spec) = job.spec.as_ref() else {
         return Ok(());
@@ -488,7 +491,8 @@ fn check_settled(job: &Job, task: TaskId, settled: &SettledDatabase) -> Result<(
     Ok(())
 }
 
-/// Notes what a settling span has found. Its own relation, the database, is held too: its objects are those that the span wrote.
+/// Records a settling span's result. The layer also holds the span's own relation, the database,
+/// whose objects the span wrote.
 fn take_settled(job: &mut Job, task: TaskId, settled: &SettledDatabase) {
     let member = job.tasks.member(task.index).unwrap_or_default();
     let own = job.relation_of_task(task).cloned();
@@ -512,7 +516,7 @@ fn take_settled(job: &mut Job, task: TaskId, settled: &SettledDatabase) {
     }
 }
 
-/// Counts what an accepted checkpoint brings.
+/// Adds an accepted checkpoint to the job's counters.
 fn credit(job: &mut Job, index: u32, checkpoint: &Checkpoint) {
     let place = job.tasks.locate(index);
     let weight = place

@@ -1,4 +1,4 @@
-//! What terminal jobs leave behind.
+//! Clean-up of terminal jobs.
 
 use holdfast_types::{ByteCount, ErrorCode, Fault, JobId, Millis};
 
@@ -8,7 +8,8 @@ use crate::job_body::SweepTotals;
 use crate::outcome::Outcome;
 use crate::settings::Setting;
 
-/// How long a terminal backup whose objects could not be swept is remembered beyond the retention: afterwards its store is taken to be gone.
+/// The extra retention for a terminal backup that could not be swept. After that, its store is
+/// assumed to be gone.
 const UNSWEPT_RETENTION: Millis = Millis(14 * 24 * 3600 * 1000);
 
 impl Apply<'_> {
@@ -35,7 +36,7 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Forgets those of the jobs that may be forgotten.
+    /// Forgets the listed jobs whose retention has ended.
     pub(super) fn forget_jobs(&mut self, jobs: &[JobId]) -> Outcome {
         let retention = Millis(self.ledger.settings.get(Setting::JobRetention));
         let mut forgotten = false;

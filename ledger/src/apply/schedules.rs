@@ -1,4 +1,4 @@
-//! Schedules: made, changed, run, and told how their runs ended.
+//! Creating, changing and running schedules, and recording the results of their runs.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use super::Apply;
 use crate::outcome::Outcome;
 use crate::schedule::{LastRun, MAX_FORMER_KEYS, ScheduleRecord};
 
-/// Schedules at most: the leader looks at all of them every second.
+/// The maximum number of schedules. The leader checks all of them every second.
 const MAX_SCHEDULES: usize = 10_000;
-/// The longest label, in bytes.
+/// The maximum length of a label, in bytes.
 const MAX_LABEL_BYTES: usize = 1024;
-/// The longest cadence, in bytes.
+/// The maximum length of a cadence, in bytes.
 const MAX_CRON_BYTES: usize = 256;
 
 impl Apply<'_> {
@@ -69,7 +69,7 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// A schedule of incrementals for one of fulls. It runs when there is a full.
+    /// Builds the incremental schedule for a full schedule. It starts running once there is a full.
     fn half_of(&self, full: &ScheduleRecord, id: ScheduleId, cron: &str) -> ScheduleRecord {
         ScheduleRecord {
             id,
@@ -109,7 +109,7 @@ impl Apply<'_> {
         })
     }
 
-    /// The fulls' half of a pair, and the incrementals'.
+    /// Returns the ids of a pair: the full schedule, and the incremental one if it exists.
     pub(super) fn pair_of(
         &mut self,
         id: ScheduleId,
@@ -159,7 +159,8 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Incrementals go with their fulls; fulls go on without incrementals.
+    /// Drops a schedule. Dropping the full schedule also drops the incremental one, but not the
+    /// reverse.
     fn forget_schedule(&mut self, id: ScheduleId) -> Result<(), Fault> {
         let (full, incremental) = self.pair_of(id)?;
         if id == full {
@@ -198,7 +199,7 @@ impl Apply<'_> {
         if change.keys.is_some() {
             self.check_room_for_keys(full)?;
         }
-        // All that can be refused was; now the changes are made.
+        // All checks have passed, so apply the changes.
         self.pair_as(full, change.pairing.as_ref())?;
         let (_, incremental) = self.pair_of(full)?;
         let record = self.schedule_mut(full)?;
@@ -213,14 +214,15 @@ impl Apply<'_> {
             alter(record, change, change.incremental.as_ref());
             if moves {
                 record.wait_for_full();
-                // No chain there was begun with them.
+                // No chain in the new collection uses the former keys.
                 record.former_keys.clear();
             }
         }
         Ok(Outcome::Done)
     }
 
-    /// Incrementals keep the keys of every chain that may be the newest one.
+    /// Checks the limit on former keys. The incremental schedule keeps the keys of every chain that
+    /// may be the newest.
     fn check_room_for_keys(&mut self, full: ScheduleId) -> Result<(), Fault> {
         let (_, Some(incremental)) = self.pair_of(full)? else {
             return Ok(());
@@ -255,7 +257,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// The leader has found a schedule's next regular time.
+    /// Records a schedule's next regular time, which the leader computed.
     pub(super) fn plan_schedule(
         &mut self,
         id: ScheduleId,
@@ -269,7 +271,8 @@ impl Apply<'_> {
         Ok(Outcome::Done)
     }
 
-    /// A run that was due has begun, or not. Refused if it was not due: then somebody else was faster.
+    /// Records whether a due run has started. Refused if it is no longer due, because another
+    /// proposal came first.
     pub(super) fn fire_schedule(
         &mut self,
         id: ScheduleId,
@@ -310,7 +313,8 @@ impl Apply<'_> {
                 });
                 record.failed(at);
                 let (layer, partner) = (record.layer, record.partner);
-                // A chain that cannot go on is followed by a new one at once, not when its time comes.
+                // If the chain cannot be extended, start a new one now instead of at the next
+                // regular time.
                 if layer == ScheduledLayer::Incremental
                     && fault.code == ErrorCode::ChainRule
                     && let Some(full) = partner.and_then(|id| self.ledger.schedules.get_mut(&id))
@@ -325,7 +329,7 @@ impl Apply<'_> {
                     job: Some(*job),
                     result: None,
                 });
-                // A job that is forgotten already ended long ago; how, nobody knows.
+                // If the job is already forgotten, it ended long ago and its result is unknown.
                 if let Some(job) = self.known(*job) {
                     job.scheduled = Some(run);
                 }
@@ -335,7 +339,7 @@ impl Apply<'_> {
         }
     }
 
-    /// Tells a job's schedule how it ended, if it did.
+    /// Records a terminal job's result in its schedule.
     pub(super) fn run_ended(&mut self, id: JobId) {
         let at = self.at;
         let Some(job) = self.ledger.jobs.get(&id) else {
@@ -378,12 +382,12 @@ impl Apply<'_> {
             && waiting.waits_for_full
             && collection.as_ref() == Some(&waiting.template.collection)
         {
-            // The leader finds its next time.
+            // The leader will compute its next time.
             waiting.waits_for_full = false;
         }
     }
 
-    /// A source that is backed up on schedule stays.
+    /// Checks that no schedule backs up the source.
     pub(super) fn check_unscheduled(&self, source: &SourceName) -> Result<(), Fault> {
         let mut all = self.ledger.schedules.values();
         match all.find(|schedule| schedule.template.source == *source) {
@@ -403,7 +407,7 @@ impl Apply<'_> {
     }
 }
 
-/// What both halves of a pair share, and the one's own cadence.
+/// Applies the changes that a pair shares, and this schedule's own cadence.
 fn alter(record: &mut ScheduleRecord, change: &ScheduleChange, cadence: Option<&Cadence>) {
     if let Some(label) = &change.label {
         record.label.clone_from(label);
@@ -455,7 +459,7 @@ fn check_label(label: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-/// What a cadence means is checked by whoever proposes it; here only that it cannot grow without bound.
+/// Checks only the length of a cadence. The proposer validates its meaning.
 fn check_cron(cron: &str) -> Result<(), Fault> {
     if cron.is_empty() || cron.len() > MAX_CRON_BYTES {
         return Err(Fault::new(

@@ -7,7 +7,8 @@ use holdfast_types::{ErrorCode, Fault, MemberName, SourceName, SourceRecord};
 use super::Apply;
 use crate::outcome::Outcome;
 
-/// Members of one source: each costs a plan, a hold and a line in every progress report.
+/// The maximum number of members in a source. Each costs a plan, a hold and a line in every
+/// progress report.
 const MAX_MEMBERS: usize = 10_000;
 
 impl Apply<'_> {
@@ -83,7 +84,7 @@ impl Apply<'_> {
         .hint("the kind of a source cannot change: register another source"))
     }
 
-    /// A registered source.
+    /// Looks up a registered source.
     pub(super) fn registered(&self, name: &SourceName) -> Result<&SourceRecord, Fault> {
         self.ledger.sources.get(name).ok_or_else(|| {
             let known: Vec<_> = self
@@ -120,7 +121,8 @@ impl Apply<'_> {
         }
     }
 
-    /// A member that is taken out could never be told to let go of the history that it keeps for a chain.
+    /// Refuses to remove a member that has a chain's hold, because the hold could never be
+    /// released.
     fn check_keeps_held(&self, source: &SourceRecord) -> Result<(), Fault> {
         for hold in self.ledger.holds.values() {
             let Some(chain) = &hold.chain else { continue };
@@ -143,7 +145,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// A source that is forgotten could never be told to let go of the history that it keeps for a chain.
+    /// Refuses to drop a source that has a chain's hold, because the hold could never be released.
     fn check_not_held(&self, name: &SourceName) -> Result<(), Fault> {
         let kept = (self.ledger.holds.values())
             .find(|hold| hold.source == *name && hold.chain.is_some() && hold.releasing.is_none());
@@ -160,7 +162,7 @@ impl Apply<'_> {
         }
     }
 
-    /// Gives up holds that are being released on members that are no longer there: nobody could ever release them.
+    /// Abandons pending releases on members that were removed, because they could never complete.
     fn abandon_holds(&mut self, source: &SourceName, members: &BTreeSet<MemberName>) {
         let affected: Vec<_> = self
             .ledger
@@ -184,7 +186,7 @@ impl Apply<'_> {
     }
 }
 
-/// A source whose members are named once each, in the order of their names.
+/// Validates a source's members, which must have unique names, and sorts them by name.
 fn checked(source: &SourceRecord) -> Result<SourceRecord, Fault> {
     let refuse = |what: String| Err(Fault::new(ErrorCode::InvalidArgument, what));
     let mut source = source.clone();

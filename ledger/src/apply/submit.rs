@@ -1,4 +1,4 @@
-//! Jobs are accepted or refused.
+//! Admission of jobs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -100,7 +100,7 @@ impl Apply<'_> {
         let taken = |what: String| {
             Err(Fault::new(ErrorCode::AlreadyExists, what).hint("draw new ids and try again"))
         };
-        // A hold may outlive the job that needed it, and still names it.
+        // A hold may outlive its job, and still refers to the job's id.
         let remembered = self.ledger.holds.values().any(|hold| hold.job == id);
         if self.ledger.jobs.contains_key(&id) || remembered {
             return taken(format!("there is a job {id} already"));
@@ -170,7 +170,8 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Checks a backup against the other jobs and against the chain that it continues. Returns the position of its hold.
+    /// Checks a backup against the other jobs and against the chain that it continues. Returns the
+    /// position of its hold.
     fn check_backup(&self, spec: &BackupSpec) -> Result<Hlc, Fault> {
         self.check_members(
             &spec.source,
@@ -219,7 +220,7 @@ impl Apply<'_> {
             if other.collection != spec.collection || other.path.full != spec.path.full {
                 continue;
             }
-            // A chain goes on while its layers are merged.
+            // A chain can be extended during a compaction.
             if other.is_compaction() != spec.is_compaction() && other.path != spec.path {
                 continue;
             }
@@ -259,7 +260,7 @@ impl Apply<'_> {
         let catalogue = &self.ledger.catalogue;
         let newest = catalogue.newest(&spec.collection, &spec.path.full);
         let Some(parent) = &spec.parent else {
-            // A full at the head of a chain that is known without its full cannot come later.
+            // A full cannot be added to a chain whose later layers are already known.
             return match newest {
                 None => Ok(()),
                 Some(layer) => refuse(
@@ -282,7 +283,8 @@ impl Apply<'_> {
             );
         }
         let Some(newest) = newest else {
-            // The chain was made by another cluster, or before this one lost its memory: the collection is the truth.
+            // Another cluster wrote the chain, or this one lost its state. The collection is
+            // authoritative.
             return Ok(());
         };
         if newest.source != spec.source {

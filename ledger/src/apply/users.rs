@@ -5,9 +5,9 @@ use holdfast_types::{ErrorCode, Fault, UserName, UserRecord};
 use super::Apply;
 use crate::outcome::Outcome;
 
-/// Users of a cluster: each is read with every snapshot.
+/// The maximum number of users. Every snapshot includes them all.
 const MAX_USERS: usize = 10_000;
-/// Bytes of one verifier, sealed.
+/// The maximum length of a sealed verifier, in bytes.
 const MAX_BYTES: usize = 2 << 10;
 
 impl Apply<'_> {

@@ -1,4 +1,4 @@
-//! Workers come and go.
+//! Registration and expiry of workers.
 
 use holdfast_types::{ErrorCode, Fault, Incarnation, Locality, TaskId, WorkerId};
 
@@ -6,7 +6,7 @@ use super::Apply;
 use crate::outcome::Outcome;
 use crate::worker::WorkerRecord;
 
-/// The most tasks that a worker may ask for at once: each costs it a part in memory.
+/// The maximum number of concurrent tasks per worker. Each holds one part in the worker's memory.
 const MAX_SLOTS: u32 = 1024;
 
 impl Apply<'_> {

@@ -1,4 +1,4 @@
-//! J2, and J4 and J5 as far as one state shows them.
+//! Checks J2, and the parts of J4 and J5 that are visible in one state.
 
 use holdfast_types::{Phase, SealedBytes};
 
@@ -23,7 +23,8 @@ pub(super) fn check(job: &Job, findings: &mut Violations) {
     );
 }
 
-/// Spans share their bounds, so a gap cannot be; what could go wrong is where a relation begins, and an empty span.
+/// Checks that each relation starts at the open start and that no span is empty. Gaps are
+/// impossible, because neighbours share their bounds.
 fn check_tiling(job: &Job, segment: &Segment, findings: &mut Violations) {
     let id = job.id;
     let mut weight = 0u64;
@@ -62,7 +63,7 @@ fn check_tiling(job: &Job, segment: &Segment, findings: &mut Violations) {
     );
 }
 
-/// The objects of an unfinished span lead from its start to its frontier without a hole.
+/// Checks that the objects of an unfinished span run in order from its start to its frontier.
 fn check_chain(
     job: &Job,
     segment: &Segment,
@@ -91,7 +92,8 @@ fn check_chain(
         .map(|entry| (&entry.from, &entry.to))
         .collect();
     bounds.dedup();
-    // Checkpoints without objects leave holes here; what is there must still be in order and end at or before the frontier.
+    // Checkpoints without objects leave gaps here. The objects must still be in order, and end at
+    // or before the frontier.
     for pair in bounds.windows(2) {
         if let [(_, to), (from, _)] = pair {
             findings.expect(

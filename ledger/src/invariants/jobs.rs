@@ -9,7 +9,7 @@ use crate::job_note::{MAX_JOB_NOTES, MAX_JOB_PROBLEMS, MAX_NOTE};
 use crate::ledger::Ledger;
 use crate::progress::member_spans;
 
-/// Every event there is.
+/// All job events.
 const EVENTS: [JobEvent; 10] = [
     JobEvent::Start,
     JobEvent::Control(ControlVerb::Pause),
@@ -23,7 +23,7 @@ const EVENTS: [JobEvent; 10] = [
     JobEvent::RevertFail,
 ];
 
-/// Whether some event takes a job from one state to another.
+/// Returns whether any event moves a job from `from` to `to`.
 pub(super) fn is_legal(from: JobState, to: JobState) -> bool {
     EVENTS.into_iter().any(|event| {
         [false, true]

@@ -59,7 +59,7 @@ pub(super) fn check_chains(ledger: &Ledger, findings: &mut Violations) {
         heads.dedup();
         for head in heads {
             let all = ledger.catalogue.chain(collection, head);
-            // A compaction ends as a layer does that starts later, and comes before it.
+            // A compaction has the same end as an original that starts later, and sorts before it.
             let (merged, chain): (Vec<_>, Vec<_>) = (0..all.len()).partition(|at| {
                 let end = |at: usize| all.get(at).map(|layer| layer.end);
                 end(*at) == end(at + 1)

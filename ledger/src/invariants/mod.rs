@@ -1,4 +1,5 @@
-//! What always holds, each with an id and one definition: used by the property tests, the simulator and production alike.
+//! What always holds, each with an id and one definition: used by the property tests, the simulator
+//! and production alike.
 //!
 //! [`check`] judges a state by itself; [`Witness`] judges the step from one state to the next.
 //! `docs/INVARIANTS.md` lists them for people.
@@ -20,12 +21,12 @@ use crate::ledger::Ledger;
 pub use registry::InvariantId;
 pub use steps::Witness;
 
-/// An invariant that does not hold, and where.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Which.
+    /// The invariant's id.
     pub id: InvariantId,
-    /// Where, in words.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -40,7 +41,7 @@ impl fmt::Display for Violation {
 pub(crate) struct Violations(Vec<Violation>);
 
 impl Violations {
-    /// Notes a violation unless `holds`.
+    /// Records a violation unless `holds` is true.
     pub(crate) fn expect(&mut self, id: InvariantId, holds: bool, what: impl FnOnce() -> String) {
         if !holds {
             self.0.push(Violation { id, what: what() });
@@ -48,7 +49,8 @@ impl Violations {
     }
 }
 
-/// Checks everything that can be seen in one state. Costs as much as the state is large.
+/// Checks all invariants that are visible in one state. The cost is linear in the size of the
+/// state.
 #[must_use]
 pub fn check(ledger: &Ledger) -> Vec<Violation> {
     let mut findings = Violations::default();

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// An invariant of the ledger. The ids up to `J8`, and `C4` and `B1`, are those of the system as a whole, of which the ledger keeps
-/// its part.
+/// An invariant of the ledger. `C4`, `B1` and the ids up to `J8` belong to the whole system, and
+/// the ledger upholds its part of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum InvariantId {
     /// See [`InvariantId::sentence`].
@@ -57,7 +57,7 @@ pub enum InvariantId {
 }
 
 impl InvariantId {
-    /// Its name, as in `docs/INVARIANTS.md`.
+    /// Returns its name, as in `docs/INVARIANTS.md`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -88,7 +88,7 @@ impl InvariantId {
         }
     }
 
-    /// What holds, as one sentence.
+    /// Returns the invariant as one sentence.
     #[must_use]
     pub fn sentence(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! What holds between one state and the next: J1, J3, J4, J5, J7, J8, J13.
+//! The invariants between one state and the next: J1, J3, J4, J5, J7, J8, J13.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::outcome::{Outcome, ReportOutcome};
 use crate::progress::fraction_millionths;
 use crate::tasks::TaskKind;
 
-/// What is remembered of a state, to judge the next one by.
+/// A summary of one state, for checking the next.
 #[derive(Debug, Clone, Default)]
 pub struct Witness {
     jobs: BTreeMap<JobId, JobWitness>,
@@ -25,7 +25,7 @@ struct JobWitness {
     fraction: u32,
     counters: Counters,
     cannot_succeed: bool,
-    /// Since when it has been waiting for whom it waits for longest.
+    /// The start of its oldest outage.
     waits_since: Option<Timestamp>,
     /// Unfinished tasks that were ever leased.
     tasks: BTreeMap<u32, TaskWitness>,
@@ -40,7 +40,7 @@ struct TaskWitness {
 }
 
 impl Witness {
-    /// Remembers a state. Costs as much as the state is large.
+    /// Summarises a state. The cost is linear in the size of the state.
     #[must_use]
     pub fn of(ledger: &Ledger) -> Self {
         let jobs = ledger.jobs().map(|job| (job.id(), witness(job))).collect();
@@ -50,7 +50,7 @@ impl Witness {
         }
     }
 
-    /// Judges the step from the remembered state, by `action` with `outcome`, to `after`.
+    /// Checks the step from the summarised state to `after`, made by `action` with `outcome`.
     #[must_use]
     pub fn check_step(&self, action: &Action, outcome: &Outcome, after: &Ledger) -> Vec<Violation> {
         let mut findings = Violations::default();
@@ -94,7 +94,7 @@ impl Witness {
             let (Some(known), ReportOutcome::Accepted) = (known, outcome) else {
                 continue;
             };
-            // That a revoked lease was given back is good to know, and changes nothing of the task.
+            // The release of a revoked lease may be accepted, because it does not change the task.
             let harmless = report.body == ReportBody::Released && report.epoch < known.epoch;
             let current = known.epoch == report.epoch;
             findings.expect(InvariantId::J7, current || harmless, || {
@@ -160,7 +160,8 @@ fn witness(job: &Job) -> JobWitness {
     }
 }
 
-/// Whether an action says by itself that a job fails, counts failures instead of time, or changes the limit on its way.
+/// Returns whether an action is exempt from J13: it fails the job explicitly, counts failures
+/// instead of time, or may change the limit.
 fn fails_otherwise(action: &Action, id: JobId) -> bool {
     let counts =
         |report: &Report| report.task.job == id && matches!(report.body, ReportBody::Failed { .. });
@@ -173,7 +174,7 @@ fn fails_otherwise(action: &Action, id: JobId) -> bool {
     }
 }
 
-/// A job that fails with an error that may pass has waited for as long as it may.
+/// Checks that a job fails with a transient error only after waiting for its full limit.
 fn check_patience(before: &JobWitness, job: &Job, after: &Ledger, findings: &mut Violations) {
     let fault = if !before.cannot_succeed && job.fault().is_some() {
         job.fault()

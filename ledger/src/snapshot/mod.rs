@@ -4,25 +4,26 @@
 //! Snapshots for raft, the digest of the state, and the state on disk after a log was cut.
 //!
 //! # Format
-//! `HFLEDGER`, version (u16), then sections. A section is: tag (u8), length of its payload (u64), payload, and the
-//! BLAKE3-256 digest of number (u32, counting from 0), tag, length and payload. All integers are little endian. The last
-//! section says how many there were. Sections are at most a few MiB except for what one job's plans describe, so neither side
-//! ever holds the whole.
+//! `HFLEDGER`, version (u16), then sections. A section is: tag (u8), length of its payload (u64),
+//! payload, and the BLAKE3-256 digest of number (u32, counting from 0), tag, length and payload.
+//! All integers are little endian. The last section says how many there were. Sections are at most
+//! a few MiB except for what one job's plans describe, so neither side ever holds the whole.
 //!
 //! In version 1 a payload is a bare positional value. That version is written while the command
 //! level is 0 and it can express the whole state. In version 2 a payload is a record with a version
 //! of its own (see `codec`). It is tagged, except that spans stay positional to save space.
 //!
 //! # Invariants
-//! The bytes are a function of the state: two nodes in the same state write the same ones. What is computed from other state is not
-//! stored. Sections come in one order: the head, the records of each kind, then every job followed
-//! by its spans.
+//! The bytes are a function of the state: two nodes in the same state write the same ones. What is
+//! computed from other state is not stored. Sections come in one order: the head, the records of
+//! each kind, then every job followed by its spans.
 //!
 //! # Concurrency
 //! Written from a clone of the state, which is cheap.
 //!
 //! # Crash consistency
-//! A snapshot that was cut off or damaged anywhere is refused with the section's name; nothing of it is used.
+//! A snapshot that was cut off or damaged anywhere is refused with the section's name; nothing of
+//! it is used.
 
 mod read;
 mod write;
@@ -39,16 +40,16 @@ pub const SNAPSHOT_VERSION: u16 = 2;
 
 const MAGIC: &[u8; 8] = b"HFLEDGER";
 
-/// The largest section that is read: a wrong length must not fill the memory.
+/// The maximum section length, so that a corrupt length cannot exhaust memory.
 const MAX_SECTION_BYTES: u64 = 1 << 30;
 
-/// Chunks of spans in one section: less than a MiB with usual keys.
+/// Chunks of spans per section: less than a MiB with typical keys.
 const CHUNKS_PER_SECTION: usize = 64;
 
 /// Records (layers, holds, …) in one section.
 const RECORDS_PER_SECTION: usize = 1024;
 
-/// What a section holds.
+/// The kind of a section.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 enum Tag {
@@ -116,9 +117,9 @@ impl Tag {
 /// The draft or segment that chunks of spans belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum ChunkOwner {
-    /// To the plan at this place.
+    /// The plan at this index.
     Draft(u32),
-    /// To the spans of the member at this place.
+    /// The segment of the member at this index.
     Segment(u32),
 }
 
@@ -141,7 +142,7 @@ struct HeadSection<S> {
     command_level: u32,
 }
 
-/// The digest of a section.
+/// Computes the digest of a section.
 fn section_digest(number: u32, tag: u8, payload: &[u8]) -> Digest {
     Hasher::new()
         .update(&number.to_le_bytes())

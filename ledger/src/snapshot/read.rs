@@ -30,11 +30,12 @@ use crate::tasks::{Chunk, Segment};
 use crate::worker::WorkerRecord;
 
 impl Ledger {
-    /// Reads what [`Ledger::write_snapshot`] wrote, in this version or an earlier one.
+    /// Reads a snapshot that [`Ledger::write_snapshot`] wrote, in this version or an earlier one.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] with the name of the section for bytes that are cut off or damaged, [`ErrorCode::Unsupported`]
-    /// for a newer version, [`ErrorCode::Unavailable`] when the reader fails.
+    /// [`ErrorCode::Corrupted`], with the section's name, for truncated or damaged bytes.
+    /// [`ErrorCode::Unsupported`] for a newer version. [`ErrorCode::Unavailable`] if the reader
+    /// fails.
     pub fn read_snapshot(input: impl Read) -> Result<Self, Fault> {
         let mut reader = SectionReader { input, next: 0 };
         let version = reader.header()?;
@@ -126,7 +127,7 @@ impl<R: Read> SectionReader<R> {
                 tag.name()
             )));
         }
-        // Reads what is there rather than allocating what is claimed.
+        // Grow the buffer while reading, instead of allocating the claimed length.
         let mut payload = Vec::new();
         (&mut self.input)
             .take(length)
@@ -313,7 +314,7 @@ fn owner(ledger: &mut Ledger, job: JobId, owner: ChunkOwner) -> Option<&mut Segm
     }
 }
 
-/// Every job must have got all of its spans.
+/// Checks that every job has all of its spans.
 fn check_complete(ledger: &Ledger) -> Result<(), Fault> {
     for job in ledger.jobs.values() {
         let drafts = (job.tasks.plans.steps.iter())

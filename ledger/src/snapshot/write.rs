@@ -16,10 +16,11 @@ use crate::ledger::Ledger;
 use crate::tasks::Chunk;
 
 impl Ledger {
-    /// Writes the whole state as a stream of sections with digests. The same state gives the same bytes.
+    /// Writes the whole state as a stream of sections with digests. The same state gives the same
+    /// bytes.
     ///
     /// # Errors
-    /// Those of the writer.
+    /// Any error from the writer.
     pub fn write_snapshot(&self, output: &mut impl Write) -> io::Result<()> {
         let mut probe = SectionWriter {
             output: &mut *output,
@@ -72,7 +73,7 @@ impl Ledger {
     }
 }
 
-/// The digest of the bytes of a snapshot.
+/// Returns the digest of the state's snapshot.
 pub(crate) fn digest(ledger: &Ledger) -> Digest {
     struct Sink(Hasher);
     impl Write for Sink {
@@ -85,7 +86,7 @@ pub(crate) fn digest(ledger: &Ledger) -> Digest {
         }
     }
     let mut sink = Sink(Hasher::new());
-    // A hasher takes everything.
+    // Writing to a hasher cannot fail.
     let written = ledger.write_snapshot(&mut sink);
     debug_assert!(written.is_ok());
     sink.0.finish()

@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use super::work::{Lease, LeaseState};
 use holdfast_types::Timestamp;
 
-/// Spans in one chunk: small enough that finished work shrinks soon, large enough that a chunk's own cost vanishes.
+/// Spans per chunk: few enough that finished work is freed soon, and enough that a chunk's overhead
+/// is negligible.
 pub(crate) const CHUNK_SLOTS: u32 = 256;
 
-/// An object that a checkpoint of an unfinished span has brought.
+/// An object from a checkpoint of an unfinished span.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TaskEntry {
     pub(crate) from: SealedBytes,
@@ -26,7 +27,8 @@ pub(crate) struct ActiveSpan {
     pub(crate) frontier: SealedBytes,
     /// The part of the span's weight that counts as done.
     pub(crate) credited: u64,
-    /// A holder was lost with work in flight: what the next checkpoint reads counts as redone.
+    /// Whether a holder was lost with work in flight, so that the next checkpoint's reads count as
+    /// redone.
     pub(crate) redo_pending: bool,
     /// Its objects so far.
     pub(crate) entries: Vec<TaskEntry>,
@@ -47,12 +49,13 @@ enum SlotState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct SpanSlot {
     weight: u64,
-    /// Where the span's start ends in the chunk's `bounds`; it begins where the one before it ends.
+    /// The end offset of the span's start bound in the chunk's `bounds`. It begins where the
+    /// previous one ends.
     bound_end: u32,
     state: SlotState,
 }
 
-/// A span as it stands.
+/// The state of a span.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SlotRef<'a> {
     /// Never leased.
@@ -70,9 +73,9 @@ pub(crate) enum Chunk {
     Open(OpenChunk),
     /// All spans are finished.
     Done {
-        /// Where the first span starts; the span before it ends here.
+        /// The start of the first span, which is also the end of the previous one.
         start: SealedBytes,
-        /// How many spans there were.
+        /// The number of spans.
         slots: u32,
     },
 }
@@ -83,20 +86,20 @@ pub(crate) struct OpenChunk {
     slots: Vec<SpanSlot>,
     #[serde(with = "byte_string")]
     bounds: Vec<u8>,
-    /// Finished spans.
+    /// The number of finished spans.
     done: u32,
-    /// Spans without a lease that are not finished. Computed.
+    /// The number of unfinished spans without a lease. Derived.
     #[serde(skip)]
     ready: u32,
 }
 
 impl Chunk {
-    /// A chunk without spans.
+    /// Creates an empty chunk.
     pub(crate) fn empty() -> Self {
         Self::Open(OpenChunk::default())
     }
 
-    /// How many spans it holds.
+    /// Returns the number of spans.
     pub(crate) fn len(&self) -> u32 {
         match self {
             Self::Open(open) => u32::try_from(open.slots.len()).unwrap_or(u32::MAX),
@@ -104,7 +107,7 @@ impl Chunk {
         }
     }
 
-    /// How many are finished.
+    /// Returns the number of finished spans.
     pub(crate) fn done(&self) -> u32 {
         match self {
             Self::Open(open) => open.done,
@@ -112,7 +115,7 @@ impl Chunk {
         }
     }
 
-    /// How many wait for a worker.
+    /// Returns the number of spans that are waiting for a worker.
     pub(crate) fn ready(&self) -> u32 {
         match self {
             Self::Open(open) => open.ready,
@@ -120,7 +123,7 @@ impl Chunk {
         }
     }
 
-    /// Where a span starts; of a finished chunk only the first one's is known.
+    /// Returns a span's start. A finished chunk has only that of its first span.
     pub(crate) fn start(&self, slot: u32) -> Option<SealedBytes> {
         match self {
             Self::Open(open) => open.start(slot as usize).map(SealedBytes::from_sealed),
@@ -128,7 +131,7 @@ impl Chunk {
         }
     }
 
-    /// A span's weight, while it is known.
+    /// Returns a span's weight, unless the chunk is finished.
     pub(crate) fn weight(&self, slot: u32) -> Option<u64> {
         match self {
             Self::Open(open) => open.slots.get(slot as usize).map(|slot| slot.weight),
@@ -136,7 +139,7 @@ impl Chunk {
         }
     }
 
-    /// A span as it stands.
+    /// Returns a span's state.
     pub(crate) fn slot(&self, slot: u32) -> Option<SlotRef<'_>> {
         match self {
             Self::Open(open) => open.slots.get(slot as usize).map(|slot| match &slot.state {
@@ -148,7 +151,7 @@ impl Chunk {
         }
     }
 
-    /// An unfinished span that was leased before.
+    /// Returns a span if it was leased and is not finished.
     pub(crate) fn active_mut(&mut self, slot: u32) -> Option<&mut ActiveSpan> {
         let Self::Open(open) = self else { return None };
         match &mut open.slots.get_mut(slot as usize)?.state {
@@ -163,7 +166,8 @@ impl Chunk {
             open.bounds.extend_from_slice(start.as_bytes());
             open.slots.push(SpanSlot {
                 weight,
-                // A planner's bounds are at most 64 KiB each, so a chunk of them stays far below 4 GiB.
+                // A planner's bounds are at most 64 KiB each, so a chunk of them stays far below 4
+                // GiB.
                 bound_end: u32::try_from(open.bounds.len()).unwrap_or(u32::MAX),
                 state: SlotState::Fresh,
             });
@@ -171,7 +175,7 @@ impl Chunk {
         }
     }
 
-    /// Gives back memory that no further span will need.
+    /// Frees spare capacity, once no more spans will be added.
     pub(crate) fn shrink(&mut self) {
         if let Self::Open(open) = self {
             open.slots.shrink_to_fit();
@@ -179,7 +183,7 @@ impl Chunk {
         }
     }
 
-    /// Gives a lease on an unfinished span without one.
+    /// Grants a lease on an unfinished span that has none.
     pub(crate) fn grant(&mut self, slot: u32, lease: Lease, at: Timestamp) -> Option<Epoch> {
         let Self::Open(open) = self else { return None };
         let start = open.start(slot as usize).map(SealedBytes::from_sealed);
@@ -212,7 +216,7 @@ impl Chunk {
         Some(lease)
     }
 
-    /// Finishes a leased span; a chunk without unfinished spans shrinks.
+    /// Finishes a leased span. The chunk shrinks when its last span finishes.
     pub(crate) fn finish(&mut self, slot: u32) -> Option<Box<ActiveSpan>> {
         let Self::Open(open) = self else { return None };
         let state = &mut open.slots.get_mut(slot as usize)?.state;
@@ -236,7 +240,7 @@ impl Chunk {
         Some(active)
     }
 
-    /// The spans that wait for a worker.
+    /// Returns the spans that are waiting for a worker.
     pub(crate) fn ready_slots(&self) -> impl Iterator<Item = u32> + '_ {
         let slots = match self {
             Self::Open(open) => open.slots.as_slice(),
@@ -248,7 +252,7 @@ impl Chunk {
             .map(|(index, _)| index)
     }
 
-    /// Unfinished spans that were leased before.
+    /// Returns the unfinished spans that were ever leased.
     pub(crate) fn active(&self) -> impl Iterator<Item = (u32, &ActiveSpan)> {
         let slots = match self {
             Self::Open(open) => open.slots.as_slice(),
@@ -262,7 +266,7 @@ impl Chunk {
             })
     }
 
-    /// The spans that are leased.
+    /// Returns the leased spans.
     pub(crate) fn leased_slots(&self) -> impl Iterator<Item = u32> + '_ {
         let slots = match self {
             Self::Open(open) => open.slots.as_slice(),
@@ -274,7 +278,7 @@ impl Chunk {
             .map(|(index, _)| index)
     }
 
-    /// Recomputes what is not stored.
+    /// Recomputes the derived state.
     pub(crate) fn rebuild(&mut self) {
         if let Self::Open(open) = self {
             let ready = open.slots.iter().filter(|slot| slot.is_ready()).count();
@@ -308,7 +312,8 @@ impl OpenChunk {
     }
 }
 
-/// A byte vector in one piece rather than byte by byte: the same encoding, many times faster.
+/// Serialises a byte vector in one piece. The encoding is the same as byte by byte, but many times
+/// faster.
 mod byte_string {
     use serde::de::{Error, SeqAccess, Visitor};
     use serde::{Deserializer, Serializer};

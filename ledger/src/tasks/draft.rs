@@ -1,7 +1,8 @@
-//! A plan while its batches come in.
+//! Assembles a plan from its batches.
 //!
-//! A plan's spans must tile every relation that they speak of, from the open start to the open end (J2). That is checked here,
-//! batch by batch, before anything is taken; afterwards it cannot be violated, for neighbours share their bound.
+//! A plan's spans must tile each of its relations, from the open start to the open end (J2). Each
+//! batch is checked before it is accepted. After that J2 cannot be violated, because neighbours
+//! share their bound.
 
 use std::collections::BTreeSet;
 
@@ -10,33 +11,35 @@ use serde::{Deserialize, Serialize};
 
 use super::segment::Segment;
 
-/// Spans in one job: four times the size that the memory budget was measured at.
+/// The maximum number of spans in a job: four times the size at which the memory budget was
+/// measured.
 pub(crate) const MAX_SPANS: u32 = 4_000_000;
 
-/// The longest bound that a planner may propose, in sealed bytes: it keeps a task, and all that carries it, bounded.
+/// The maximum length of a sealed bound, in bytes. It limits the size of a task and of every
+/// message that carries one.
 const MAX_BOUND_BYTES: usize = 64 * 1024;
 
 /// A plan whose batches are still arriving.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct PlanDraft {
-    /// The number of the batch that comes next.
+    /// The number of the next batch.
     pub(crate) next_sequence: u32,
-    /// The relations that the plan speaks of.
+    /// The relations that the plan describes.
     pub(crate) relations: Vec<Relation>,
     /// Its spans.
     pub(crate) segment: Segment,
-    /// Where the last span ends.
+    /// The end of the last span.
     tail: Option<SealedBytes>,
-    /// Relations of `relations`. Computed.
+    /// The ids in `relations`. Derived.
     #[serde(skip)]
     described: BTreeSet<RelationId>,
-    /// Relations of `segment`. Computed.
+    /// The ids of the relations in `segment`. Derived.
     #[serde(skip)]
     cut: BTreeSet<RelationId>,
 }
 
 impl PlanDraft {
-    /// An empty plan.
+    /// Creates an empty plan.
     pub(crate) fn new(member: Option<u32>) -> Self {
         Self {
             segment: Segment::new(member),
@@ -44,8 +47,8 @@ impl PlanDraft {
         }
     }
 
-    /// Takes a batch, or nothing of it. With `described` every span's relation must have been described by the time of the
-    /// last batch.
+    /// Adds a batch, entirely or not at all. If `described` is set, every span's relation must be
+    /// described by the last batch.
     pub(crate) fn add(
         &mut self,
         relations: &[Relation],
@@ -61,7 +64,7 @@ impl PlanDraft {
         }
         for span in spans {
             self.cut.insert(span.relation);
-            // A span without weight would make progress stand still.
+            // A span with zero weight would not advance the progress.
             self.segment.push(
                 span.relation,
                 &span.start,
@@ -159,7 +162,7 @@ impl PlanDraft {
         Ok(())
     }
 
-    /// Recomputes what is not stored.
+    /// Recomputes the derived state.
     pub(crate) fn rebuild(&mut self) {
         self.described = self.relations.iter().map(|relation| relation.id).collect();
         self.cut = self

@@ -1,8 +1,9 @@
-//! A job's task list, made so that a million spans cost tens of MiB.
+//! A job's task list, designed so that a million spans need tens of MiB.
 //!
-//! Tasks are numbered in the order in which they come to be: one plan per member; then the spans, member by member; then one
-//! finish and one revert per member. Steps (plan, finish, revert) are few and stored plainly. Spans are stored in chunks that
-//! share the bounds between neighbours; a chunk whose spans are all finished shrinks to its first bound.
+//! Tasks are numbered in order of creation: one plan per member, then the spans of each member,
+//! then one finish and one revert per member. Steps (plan, finish, revert) are few and stored
+//! plainly. Spans are stored in chunks, where neighbours share their bounds. A chunk whose spans
+//! are all finished shrinks to its first bound.
 
 mod chunk;
 mod draft;

@@ -17,7 +17,8 @@ pub(crate) struct SpanGroup {
     pub(crate) first: u32,
 }
 
-/// All spans of one plan, in order. A span ends where the next one of its relation starts, or at the open end if it is the last.
+/// All spans of one plan, in order. A span ends where the next one of its relation starts, or at
+/// the open end if it is the last.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Segment {
     /// Index of the member; `None` for a verification.
@@ -28,21 +29,22 @@ pub(crate) struct Segment {
     len: u32,
     done: u32,
     weight: u64,
-    /// The slot of the first span that settles the others: it and all after it wait until those before, of all members, are done.
+    /// The slot of the first settling span. It and all later spans wait until the other spans of
+    /// all members are done.
     settling: Option<u32>,
-    /// Whether they wait no more. Computed.
+    /// Whether the settling spans may now be leased. Derived.
     #[serde(skip)]
     settles_now: bool,
-    /// Shared with clones of the ledger until changed. Stored in sections of their own.
+    /// Copy-on-write between clones of the ledger. Stored in separate snapshot sections.
     #[serde(skip)]
     chunks: Vec<Arc<Chunk>>,
-    /// Chunks with spans that wait for a worker. Computed.
+    /// The chunks that have ready spans. Derived.
     #[serde(skip)]
     ready_chunks: BTreeSet<u32>,
 }
 
 impl Segment {
-    /// Without spans.
+    /// Creates an empty segment.
     pub(crate) fn new(member: Option<u32>) -> Self {
         Self {
             member,
@@ -50,32 +52,32 @@ impl Segment {
         }
     }
 
-    /// How many spans.
+    /// Returns the number of spans.
     pub(crate) fn len(&self) -> u32 {
         self.len
     }
 
-    /// How many are finished.
+    /// Returns the number of finished spans.
     pub(crate) fn done(&self) -> u32 {
         self.done
     }
 
-    /// The weight of all.
+    /// Returns the total weight.
     pub(crate) fn weight(&self) -> u64 {
         self.weight
     }
 
-    /// The relations, in order, each with the slot of its first span.
+    /// Returns the relations in order, each with the slot of its first span.
     pub(crate) fn groups(&self) -> &[SpanGroup] {
         &self.groups
     }
 
-    /// The chunks, for a snapshot.
+    /// Returns the chunks, for a snapshot.
     pub(crate) fn chunks(&self) -> &[Arc<Chunk>] {
         &self.chunks
     }
 
-    /// Takes chunks from a snapshot.
+    /// Appends chunks from a snapshot.
     pub(crate) fn push_chunks(&mut self, chunks: Vec<Arc<Chunk>>) {
         self.chunks.extend(chunks);
     }
@@ -110,22 +112,22 @@ impl Segment {
         self.weight = self.weight.saturating_add(weight);
     }
 
-    /// Whether its last spans settle the others.
+    /// Returns whether the segment ends with settling spans.
     pub(crate) fn is_settling(&self) -> bool {
         self.settling.is_some()
     }
 
-    /// Whether all spans are done that settling ones wait for.
+    /// Returns whether all non-settling spans are done.
     pub(crate) fn is_read(&self) -> bool {
         self.done >= self.settling.unwrap_or(self.len)
     }
 
-    /// Says whether the settling spans wait no more.
+    /// Sets whether the settling spans may be leased.
     pub(crate) fn set_settles_now(&mut self, settles_now: bool) {
         self.settles_now = settles_now;
     }
 
-    /// The slots before this one may be leased: all, or those that the settling spans wait for.
+    /// Returns the number of leasable slots: all, or only those before the settling spans.
     fn open_slots(&self) -> u32 {
         match self.settling {
             Some(first) if !self.settles_now => first,
@@ -133,36 +135,36 @@ impl Segment {
         }
     }
 
-    /// Whether a span waits for others to be done.
+    /// Returns whether a span is waiting for other spans.
     pub(crate) fn awaits_others(&self, slot: u32) -> bool {
         slot >= self.open_slots()
     }
 
-    /// Whether a span settles others.
+    /// Returns whether a span is a settling span.
     pub(crate) fn settles(&self, slot: u32) -> bool {
         self.settling.is_some_and(|first| slot >= first)
     }
 
-    /// Gives back memory that no further span will need.
+    /// Frees the last chunk's spare capacity, once it gets no more spans.
     pub(crate) fn shrink_last(&mut self) {
         if let Some(chunk) = self.chunks.last_mut() {
             Arc::make_mut(chunk).shrink();
         }
     }
 
-    /// The relation of a span.
+    /// Returns the relation of a span.
     pub(crate) fn relation(&self, slot: u32) -> Option<RelationId> {
         let after = self.groups.partition_point(|group| group.first <= slot);
         Some(self.groups.get(after.checked_sub(1)?)?.relation)
     }
 
-    /// Where a span starts, unless it is finished and forgotten.
+    /// Returns a span's start, unless it is finished and forgotten.
     pub(crate) fn start(&self, slot: u32) -> Option<SealedBytes> {
         let (chunk, inner) = place(slot);
         self.chunks.get(chunk as usize)?.start(inner)
     }
 
-    /// Where a span ends, unless it is finished and forgotten.
+    /// Returns a span's end, unless it is finished and forgotten.
     pub(crate) fn end(&self, slot: u32) -> Option<SealedBytes> {
         let next = slot + 1;
         if next >= self.len || self.relation(next) != self.relation(slot) {
@@ -171,25 +173,25 @@ impl Segment {
         self.start(next)
     }
 
-    /// The weight of a span, unless it is finished and forgotten.
+    /// Returns a span's weight, unless it is finished and forgotten.
     pub(crate) fn span_weight(&self, slot: u32) -> Option<u64> {
         let (chunk, inner) = place(slot);
         self.chunks.get(chunk as usize)?.weight(inner)
     }
 
-    /// A span as it stands.
+    /// Returns a span's state.
     pub(crate) fn slot(&self, slot: u32) -> Option<SlotRef<'_>> {
         let (chunk, inner) = place(slot);
         self.chunks.get(chunk as usize)?.slot(inner)
     }
 
-    /// An unfinished span that was leased before.
+    /// Returns a span if it was leased and is not finished.
     pub(crate) fn active_mut(&mut self, slot: u32) -> Option<&mut ActiveSpan> {
         let (chunk, inner) = place(slot);
         Arc::make_mut(self.chunks.get_mut(chunk as usize)?).active_mut(inner)
     }
 
-    /// Gives a lease on an unfinished span without one.
+    /// Grants a lease on an unfinished span that has none.
     pub(crate) fn grant(&mut self, slot: u32, lease: Lease, at: Timestamp) -> Option<Epoch> {
         let (index, inner) = place(slot);
         let chunk = Arc::make_mut(self.chunks.get_mut(index as usize)?);
@@ -216,12 +218,12 @@ impl Segment {
         Some(active)
     }
 
-    /// Whether a span waits for a worker.
+    /// Returns whether any span is waiting for a worker.
     pub(crate) fn has_ready(&self) -> bool {
         self.ready_slots().next().is_some()
     }
 
-    /// The spans that wait for a worker, in order.
+    /// Returns the spans that are waiting for a worker, in order.
     pub(crate) fn ready_slots(&self) -> impl Iterator<Item = u32> + '_ {
         let open = self.open_slots();
         self.ready_chunks
@@ -236,7 +238,7 @@ impl Segment {
             .take_while(move |slot| *slot < open)
     }
 
-    /// Unfinished spans that were leased before, in order.
+    /// Returns the unfinished spans that were ever leased, in order.
     pub(crate) fn active(&self) -> impl Iterator<Item = (u32, &ActiveSpan)> {
         (0u32..).zip(&self.chunks).flat_map(|(index, chunk)| {
             let active = chunk.active();
@@ -244,7 +246,7 @@ impl Segment {
         })
     }
 
-    /// How many spans wait for a worker.
+    /// Returns the number of spans that are waiting for a worker.
     pub(crate) fn ready_count(&self) -> u32 {
         let free: u32 = self
             .ready_chunks
@@ -252,11 +254,11 @@ impl Segment {
             .filter_map(|&index| self.chunks.get(index as usize))
             .map(|chunk| chunk.ready())
             .sum();
-        // What waits for others was never leased.
+        // Blocked settling spans were never leased, so `free` includes all of them.
         free.saturating_sub(self.len - self.open_slots())
     }
 
-    /// Recomputes what is not stored, and returns the leased slots.
+    /// Recomputes the derived state, and returns the leased slots.
     pub(crate) fn rebuild(&mut self) -> Vec<u32> {
         self.ready_chunks.clear();
         let mut leased = Vec::new();
@@ -277,7 +279,7 @@ impl Segment {
     }
 }
 
-/// The chunk of a slot, and its place there.
+/// Returns a slot's chunk, and its index in that chunk.
 fn place(slot: u32) -> (u32, u32) {
     (slot / CHUNK_SLOTS, slot % CHUNK_SLOTS)
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::draft::PlanDraft;
 use super::work::LeaseState;
 
-/// A task that is no span: a plan, a finish or a revert.
+/// A task other than a span: a plan, a finish or a revert.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct StepTask {
     /// Index of the member; `None` for the plan of a verification.
@@ -14,12 +14,13 @@ pub(crate) struct StepTask {
     pub(crate) done: bool,
     /// Leases and failures.
     pub(crate) work: LeaseState,
-    /// A plan's batches so far: of the current lease only, until the last batch has come.
+    /// The batches of a plan received under the current lease. They are final once the last has
+    /// arrived.
     pub(crate) draft: Option<Box<PlanDraft>>,
 }
 
 impl StepTask {
-    /// Whether it waits for a worker.
+    /// Returns whether the task is waiting for a worker.
     pub(crate) fn is_ready(&self) -> bool {
         !self.done && self.work.lease.is_none()
     }
@@ -28,14 +29,13 @@ impl StepTask {
 /// Steps of one kind, numbered consecutively.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct StepRun {
-    /// Task index of the first.
+    /// The task index of the first step.
     pub(crate) first: u32,
-    /// The steps.
     pub(crate) steps: Vec<StepTask>,
 }
 
 impl StepRun {
-    /// Fresh steps for these members.
+    /// Creates one step for each member.
     pub(crate) fn new(first: u32, members: impl IntoIterator<Item = Option<u32>>) -> Self {
         let steps = members
             .into_iter()
@@ -47,23 +47,23 @@ impl StepRun {
         Self { first, steps }
     }
 
-    /// The place of a task index in the run.
+    /// Returns the position of a task index in the run.
     pub(crate) fn position(&self, index: u32) -> Option<usize> {
         let position = usize::try_from(index.checked_sub(self.first)?).ok()?;
         (position < self.steps.len()).then_some(position)
     }
 
-    /// How many there are.
+    /// Returns the number of steps.
     pub(crate) fn len(&self) -> u32 {
         u32::try_from(self.steps.len()).unwrap_or(u32::MAX)
     }
 
-    /// Whether none is left to do.
+    /// Returns whether all steps are done.
     pub(crate) fn is_done(&self) -> bool {
         self.steps.iter().all(|step| step.done)
     }
 
-    /// Task indices and steps that wait for a worker.
+    /// Returns the steps that are waiting for a worker, with their task indices.
     pub(crate) fn ready(&self) -> impl Iterator<Item = (u32, &StepTask)> {
         (self.first..)
             .zip(&self.steps)

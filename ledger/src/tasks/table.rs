@@ -20,9 +20,9 @@ pub(crate) enum TaskIndex {
     Plan(usize),
     /// A span.
     Span {
-        /// Which segment.
+        /// The segment's index.
         segment: usize,
-        /// Which span of it.
+        /// The span's slot in the segment.
         slot: u32,
     },
     /// A finish.
@@ -31,36 +31,36 @@ pub(crate) enum TaskIndex {
     Revert(usize),
 }
 
-/// See [`crate::tasks`].
+/// All tasks of a job: plans, spans, finishes and reverts.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct TaskTable {
     pub(crate) plans: StepRun,
     pub(crate) segments: Vec<Segment>,
     pub(crate) finishes: StepRun,
     pub(crate) reverts: StepRun,
-    /// The index of the next task to be.
+    /// The index of the next task to be created.
     next: u32,
     spans: u32,
     spans_done: u32,
-    /// Tasks under a lease. Computed.
+    /// The leased tasks. Derived.
     #[serde(skip)]
     leased: BTreeSet<u32>,
 }
 
 impl TaskTable {
-    /// Makes the plans.
+    /// Creates the plan tasks.
     pub(crate) fn begin_planning(&mut self, members: impl IntoIterator<Item = Option<u32>>) {
         self.plans = StepRun::new(self.next, members);
         self.next += self.plans.len();
     }
 
-    /// Makes the finishes.
+    /// Creates the finish tasks.
     pub(crate) fn begin_finishing(&mut self, members: impl IntoIterator<Item = Option<u32>>) {
         self.finishes = StepRun::new(self.next, members);
         self.next += self.finishes.len();
     }
 
-    /// Forgets all forward work, whose leases must have ended, and makes the reverts.
+    /// Discards all remaining work, whose leases must have ended, and creates the revert tasks.
     pub(crate) fn begin_reverting(&mut self, members: impl IntoIterator<Item = Option<u32>>) {
         self.segments.clear();
         self.spans = 0;
@@ -88,7 +88,8 @@ impl TaskTable {
         relations
     }
 
-    /// Lets settling spans be leased when all others are done, those of other members too: all members are cut at about one time.
+    /// Makes the settling spans leasable once the other spans of all members are done, so that the
+    /// members end at about the same time.
     fn open_settling(&mut self) {
         let is_read = self.segments.iter().all(Segment::is_read);
         for segment in &mut self.segments {
@@ -96,17 +97,17 @@ impl TaskTable {
         }
     }
 
-    /// Tasks under a lease, in order.
+    /// Returns the leased tasks, in order.
     pub(crate) fn leased(&self) -> &BTreeSet<u32> {
         &self.leased
     }
 
-    /// Spans, and how many are finished.
+    /// Returns the numbers of total and finished spans.
     pub(crate) fn spans(&self) -> (u32, u32) {
         (self.spans, self.spans_done)
     }
 
-    /// Where a task stands.
+    /// Resolves a task index to its position.
     pub(crate) fn locate(&self, index: u32) -> Option<TaskIndex> {
         if let Some(position) = self.plans.position(index) {
             return Some(TaskIndex::Plan(position));
@@ -120,7 +121,7 @@ impl TaskTable {
         let after = self
             .segments
             .partition_point(|segment| segment.first <= index);
-        // Empty segments share their first index with the one after them, which comes last.
+        // An empty segment shares its first index with the next one, so take the last match.
         let position = after.checked_sub(1)?;
         let segment = self.segments.get(position)?;
         let slot = index - segment.first;
@@ -148,7 +149,7 @@ impl TaskTable {
         }
     }
 
-    /// A span that was leased and is not finished.
+    /// Returns a span if it was leased and is not finished.
     pub(crate) fn active(&self, index: u32) -> Option<&ActiveSpan> {
         let TaskIndex::Span { segment, slot } = self.locate(index)? else {
             return None;
@@ -159,7 +160,7 @@ impl TaskTable {
         }
     }
 
-    /// A span that was leased and is not finished.
+    /// Returns a span if it was leased and is not finished.
     pub(crate) fn active_mut(&mut self, index: u32) -> Option<&mut ActiveSpan> {
         let TaskIndex::Span { segment, slot } = self.locate(index)? else {
             return None;
@@ -167,13 +168,13 @@ impl TaskTable {
         self.segments.get_mut(segment)?.active_mut(slot)
     }
 
-    /// A plan.
+    /// Returns a plan task.
     pub(crate) fn plan_mut(&mut self, index: u32) -> Option<&mut StepTask> {
         let position = self.plans.position(index)?;
         self.plans.steps.get_mut(position)
     }
 
-    /// Leases and failures of an unfinished task that was leased before, or of a step.
+    /// Returns the lease state of a step, or of an unfinished span that was ever leased.
     pub(crate) fn work(&self, index: u32) -> Option<&LeaseState> {
         let place = self.locate(index)?;
         match self.step(place) {
@@ -182,7 +183,7 @@ impl TaskTable {
         }
     }
 
-    /// Leases and failures of an unfinished task that was leased before, or of a step.
+    /// Returns the lease state of a step, or of an unfinished span that was ever leased.
     pub(crate) fn work_mut(&mut self, index: u32) -> Option<&mut LeaseState> {
         match self.locate(index)? {
             TaskIndex::Span { segment, slot } => {
@@ -193,12 +194,12 @@ impl TaskTable {
         }
     }
 
-    /// The lease of a task.
+    /// Returns a task's lease.
     pub(crate) fn lease(&self, index: u32) -> Option<&Lease> {
         self.work(index)?.lease.as_ref()
     }
 
-    /// Whether a task is finished, and under which epoch if that is still known.
+    /// Returns `Some` if a task is finished, with its epoch if that is still known.
     pub(crate) fn finished(&self, index: u32) -> Option<Option<Epoch>> {
         let place = self.locate(index)?;
         if let Some(step) = self.step(place) {
@@ -213,7 +214,7 @@ impl TaskTable {
         }
     }
 
-    /// Whether a span waits for others to be done.
+    /// Returns whether a span is waiting for other spans.
     pub(crate) fn awaits_others(&self, index: u32) -> bool {
         let place = self.locate(index);
         place
@@ -221,14 +222,14 @@ impl TaskTable {
             .is_some_and(|(segment, slot)| segment.awaits_others(slot))
     }
 
-    /// Whether an unfinished task has no lease.
+    /// Returns whether a task is unfinished and has no lease.
     pub(crate) fn is_free(&self, index: u32) -> bool {
         self.locate(index).is_some()
             && self.finished(index).is_none()
             && self.lease(index).is_none()
     }
 
-    /// Gives a lease on a free task. A plan starts over.
+    /// Grants a lease on a free task. A plan starts over.
     pub(crate) fn grant(&mut self, index: u32, lease: Lease, at: Timestamp) -> Option<Epoch> {
         let epoch = match self.locate(index)? {
             TaskIndex::Span { segment, slot } => {
@@ -287,7 +288,7 @@ impl TaskTable {
         Some(active)
     }
 
-    /// Index of a task's member.
+    /// Returns the index of a task's member.
     pub(crate) fn member(&self, index: u32) -> Option<u32> {
         let place = self.locate(index)?;
         match self.step(place) {
@@ -296,7 +297,7 @@ impl TaskTable {
         }
     }
 
-    /// The segment of a span, and its slot there.
+    /// Returns a span's segment, and its slot there.
     pub(crate) fn segment_of(&self, place: TaskIndex) -> Option<(&Segment, u32)> {
         match place {
             TaskIndex::Span { segment, slot } => Some((self.segments.get(segment)?, slot)),
@@ -304,7 +305,7 @@ impl TaskTable {
         }
     }
 
-    /// An unfinished task with all that is needed to do it.
+    /// Returns an unfinished task with the details needed to run it.
     pub(crate) fn view(&self, job: JobId, index: u32) -> Option<TaskView> {
         let place = self.locate(index)?;
         let id = TaskId { job, index };
@@ -335,7 +336,7 @@ impl TaskTable {
         Some(view(id, segment.member, kind, work))
     }
 
-    /// Unfinished tasks that were leased before, in order.
+    /// Returns the unfinished tasks that were ever leased, in order.
     pub(crate) fn started(&self) -> Vec<u32> {
         let mut started = Vec::new();
         for run in [&self.plans, &self.finishes, &self.reverts] {
@@ -349,7 +350,7 @@ impl TaskTable {
         started
     }
 
-    /// Objects of unfinished spans.
+    /// Returns the number of objects in unfinished spans.
     pub(crate) fn open_entries(&self) -> u64 {
         self.segments
             .iter()
@@ -358,7 +359,7 @@ impl TaskTable {
             .sum()
     }
 
-    /// Recomputes what is not stored.
+    /// Recomputes the derived state.
     pub(crate) fn rebuild(&mut self) {
         let mut leased = BTreeSet::new();
         for run in [&mut self.plans, &mut self.finishes, &mut self.reverts] {

@@ -1,17 +1,17 @@
-//! Tasks as the outside sees them.
+//! The public view of tasks.
 
 use holdfast_types::{ByteCount, Epoch, RelationId, SealedBytes, TaskId, Timestamp};
 
 use super::work::Lease;
 
-/// What a task is to do.
+/// The kind of a task, with its parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TaskKind {
-    /// Describe a member, place the hold, and cut the member into spans.
+    /// Describe a member, place the hold, and split the member into spans.
     Plan,
     /// Transfer a span.
     Span {
-        /// The relation, as the member numbers it.
+        /// The relation's id on the member.
         relation: RelationId,
         /// First key, sealed.
         start: SealedBytes,
@@ -21,7 +21,8 @@ pub enum TaskKind {
         weight: ByteCount,
         /// Everything before this is done; equal to `start` for a fresh span.
         frontier: SealedBytes,
-        /// Whether it waited for all other spans of the job, and says where its member ended.
+        /// Whether this is a settling span, which runs after all other spans of the job and reports
+        /// its member's end.
         settles: bool,
     },
     /// Check and publish a restored member.
@@ -30,14 +31,14 @@ pub enum TaskKind {
     Revert,
 }
 
-/// A task with all that is needed to do it.
+/// A task with the details needed to run it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskView {
-    /// Which.
+    /// The task's id.
     pub id: TaskId,
     /// Index of the member in the job's specification; `None` in a verification.
     pub member: Option<u32>,
-    /// What it is to do.
+    /// The task's kind and parameters.
     pub kind: TaskKind,
     /// The current epoch; zero if it was never leased.
     pub epoch: Epoch,
@@ -45,19 +46,19 @@ pub struct TaskView {
     pub lease: Option<Lease>,
     /// Failures since it last made progress.
     pub attempts: u32,
-    /// When it last made progress; before that, when it was first leased.
+    /// The time of its last progress, or else of its first lease.
     pub moved_at: Timestamp,
 }
 
 /// A task that waits for a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadyTask {
-    /// Which.
+    /// The task's id.
     pub task: TaskId,
     /// Index of the member in the job's specification; `None` in a verification.
     pub member: Option<u32>,
-    /// The relation that a span is of.
+    /// The relation, if the task is a span.
     pub relation: Option<RelationId>,
-    /// If it has failed without progress since: before this time it should not be tried again.
+    /// The earliest time for a retry, if the task has failed since its last progress.
     pub backoff_until: Option<Timestamp>,
 }

@@ -1,16 +1,16 @@
-//! What every task that was ever leased carries.
+//! The lease state of tasks.
 
 use holdfast_types::{Epoch, Incarnation, Timestamp, WorkerId};
 use serde::{Deserialize, Serialize};
 
-/// One worker's right to run one task. How long it lasts is the leader's business: it ends by `ExpireWorker`.
+/// One worker's right to run one task. The leader times it, and ends it with `ExpireWorker`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// Who holds it.
+    /// The worker that holds the lease.
     pub worker: WorkerId,
-    /// Which life of it.
+    /// The worker's incarnation.
     pub incarnation: Incarnation,
-    /// Since when.
+    /// When the lease was granted.
     pub granted_at: Timestamp,
 }
 
@@ -23,14 +23,14 @@ pub(crate) struct LeaseState {
     pub(crate) attempts: u32,
     /// The lease, while there is one.
     pub(crate) lease: Option<Lease>,
-    /// When it last made progress; before that, when it was first leased.
+    /// The time of its last progress, or else of its first lease.
     pub(crate) moved_at: Timestamp,
     /// When it last failed, unless it has made progress since.
     pub(crate) failed_at: Option<Timestamp>,
 }
 
 impl LeaseState {
-    /// Gives a lease under the next epoch.
+    /// Grants a lease under the next epoch.
     pub(crate) fn grant(&mut self, lease: Lease, at: Timestamp) -> Epoch {
         if self.epoch == Epoch::ZERO {
             self.moved_at = at;
@@ -40,14 +40,14 @@ impl LeaseState {
         self.epoch
     }
 
-    /// Notes progress.
+    /// Records progress.
     pub(crate) fn progressed(&mut self, at: Timestamp) {
         self.attempts = 0;
         self.failed_at = None;
         self.moved_at = at;
     }
 
-    /// Notes a failure; returns how many there were without progress.
+    /// Records a failure. Returns the number of failures since the last progress.
     pub(crate) fn failed(&mut self, at: Timestamp) -> u32 {
         self.attempts = self.attempts.saturating_add(1);
         self.failed_at = Some(at);

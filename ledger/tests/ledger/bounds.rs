@@ -59,7 +59,7 @@ fn a_missing_worker_stays_registered_and_nobody_waits_for_its_slots() {
     assert_eq!(since, Some(world.now));
     let job = world.started_backup();
     assert_eq!(world.ledger.starved_members(job).len(), 1);
-    // It is back.
+    // The worker returns.
     world.expire("us", Incarnation::NONE.0, true);
     world.register("us", 2);
     let worker = world.ledger.worker(&id).expect("is registered");

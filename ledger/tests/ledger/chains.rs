@@ -1,4 +1,4 @@
-//! What is accepted as a job, and what is refused in which words.
+//! Which jobs are accepted, and the errors for those that are refused.
 
 use holdfast_ledger::{Action, LayerRecord};
 use holdfast_types::{ErrorCode, JobId, JobSpec, LayerPath};

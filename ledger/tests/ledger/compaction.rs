@@ -1,4 +1,4 @@
-//! Layers are merged into one while their chain goes on.
+//! Compaction of a chain that is being extended.
 
 use holdfast_ledger::{Command, LayerRecord, Outcome, decode_command, encode_command};
 use holdfast_types::{BackupSpec, Digest, ErrorCode, HoldUse, JobSpec, JobState, Timestamp};
@@ -48,7 +48,7 @@ fn a_chain_goes_on_while_and_after_its_layers_are_merged() {
         ErrorCode::FailedPrecondition,
         "one at a time: {message}"
     );
-    // The next incremental continues what was backed up last, before the compaction is there and after.
+    // The next incremental continues the last original layer, both before and after the compaction.
     world.submit(JobSpec::Backup(incremental(&layers[3], &MEMBERS, 50)));
     world.run_to_end();
     let state = world.ledger.job(job).map(|job| job.state());

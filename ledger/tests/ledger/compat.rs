@@ -28,7 +28,7 @@ fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/compat")
 }
 
-/// What came later without another version: old bytes mean what they always have.
+/// Returns commands that were added without a new version, because old bytes kept their meaning.
 fn later_commands() -> Vec<Command> {
     let mut world = World::new();
     let due = Timestamp::from_millis(5_000);
@@ -66,7 +66,7 @@ fn later_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
-/// What came with options of jobs and schedules, and with problems.
+/// Returns the commands for job and schedule options, and for problems.
 fn commands_with_options() -> Vec<Command> {
     let options = specs::options();
     let mut world = World::new();
@@ -103,7 +103,7 @@ fn commands_with_options() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
-/// Members that move, and what they leave behind.
+/// Returns the commands for members that move, and for their former holds.
 fn moving_commands() -> Vec<Command> {
     let (mut world, hold) = crate::moves::with_chain();
     let member = crate::moves::move_one(&mut world, "eu", "moved:1");
@@ -140,7 +140,8 @@ fn placing_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
-/// Relations that came before the end of a settling span: another kind of report, which came later.
+/// Returns the commands for relations that a settling span reports in advance, a later kind of
+/// report.
 fn held_commands() -> Vec<Command> {
     let mut world = World::new();
     let job = world.submit(JobSpec::Backup(specs::full("app", &["eu"], 20)));
@@ -156,7 +157,7 @@ fn held_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
-/// Parties that a job waits for, and its own limit for that.
+/// Returns the commands for outages, and for a job's own outage limit.
 fn waiting_commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::RaiseLevel { level: 1 });
@@ -186,7 +187,7 @@ fn waiting_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
-/// One of each, in an order that makes a state worth keeping.
+/// Returns one command of each kind, in an order that builds a useful state.
 fn commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::InitCluster {
@@ -298,7 +299,7 @@ fn commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
-/// Variants that the story above does not need; refused or without effect.
+/// Returns the variants that the scenario above does not need. They are refused or have no effect.
 fn odd_actions() -> Vec<Action> {
     let task = TaskId {
         job: JobId(99),
@@ -368,7 +369,7 @@ fn odd_actions() -> Vec<Action> {
     ]
 }
 
-/// Byte strings, each after its length.
+/// Concatenates byte strings, each prefixed with its length.
 pub(crate) fn pack(records: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for record in records {
@@ -388,7 +389,7 @@ pub(crate) fn unpack(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     records
 }
 
-/// What is kept under a name, which is what is written today; a new one is written if that is asked for.
+/// Returns the named fixture, which must equal today's bytes. Writes a missing fixture on request.
 pub(crate) fn fixture(name: &str, today: &[u8]) -> Vec<u8> {
     let path = directory().join(name);
     if std::env::var_os("HOLDFAST_WRITE_FIXTURES").is_some() && !path.exists() {
@@ -525,7 +526,7 @@ fn version_2_is_read_and_written_as_ever() {
 
 #[test]
 fn the_fixture_holds_every_action() {
-    // Written out so that a new variant does not compile until the fixture has it.
+    // An exhaustive match, so that a new variant does not compile until the fixture has it.
     fn number(action: &Action) -> usize {
         match action {
             Action::InitCluster { .. } => 0,

@@ -56,7 +56,7 @@ fn chains_go_one_after_another_and_leave_the_catalogue() {
     assert_eq!(world.ledger.pending_effects(), pending(job, "full-000020"));
     let progress = world.ledger.progress(job).expect("a job");
     assert_eq!(progress.fraction_millionths, 333_333);
-    // Told again by a leader that was thought dead.
+    // A deposed leader repeats the command.
     assert_eq!(world.apply(ended(job, "full-000010")), Outcome::NoOp);
     begin(&mut world, job, "full-000020");
     world.done(ended(job, "full-000020"));
@@ -122,7 +122,7 @@ fn what_cannot_be_removed_ends_the_job() {
         assert_eq!(world.ledger.pending_effects(), []);
         let job = world.ledger.job(job).expect("a job");
         assert_eq!(job.errors().len(), 1);
-        // It may be what it was, or half gone: the next expiry finds the mark.
+        // The chain may be intact or half removed. The next expiry finds the marker.
         world.submit(expire(&["full-000010"]));
     }
 }
@@ -173,7 +173,7 @@ fn nobody_begins_to_need_what_is_about_to_go() {
         );
         assert!(fault.hint.is_some());
     }
-    // Another chain is nobody's concern.
+    // Other chains are unaffected.
     world.submit(JobSpec::Backup(incremental(&layers[1], &["eu"], 25)));
     world.run_to_end();
     assert_eq!(world.state(job), JobState::Succeeded);

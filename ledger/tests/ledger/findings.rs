@@ -1,4 +1,4 @@
-//! Verifications that find damage: all of it is counted, once, whatever happens in between.
+//! A verification counts all damage exactly once, despite retries and pauses.
 
 use holdfast_ledger::{
     Ledger, LogPosition, ReportBody, ReportOutcome, TaskView, decode_command, encode_command,
@@ -15,7 +15,7 @@ fn findings(objects: u64) -> Findings {
     findings
 }
 
-/// A checkpoint as one that has found damage.
+/// Adds findings to a checkpoint.
 pub(crate) fn with_findings(body: ReportBody, objects: u64) -> ReportBody {
     match body {
         ReportBody::Checkpoint(checkpoint) => ReportBody::Findings {
@@ -30,7 +30,8 @@ fn damaged(view: &TaskView, to: Option<&str>, objects: u64) -> ReportBody {
     with_findings(checkpoint(view, to, 10, false), objects)
 }
 
-/// A verification of three spans that was paused in the middle of its second one, with 15 damaged objects so far.
+/// A verification of three spans that was paused in the middle of its second one, with 15 damaged
+/// objects so far.
 pub(crate) fn half_done() -> (World, JobId) {
     let mut world = World::new();
     let job = world.submit(specs::verify());
@@ -40,7 +41,7 @@ pub(crate) fn half_done() -> (World, JobId) {
     world.accepted(&spans[0], damaged(&spans[0], None, 12));
     let part = damaged(&spans[1], Some("k"), 3);
     world.accepted(&spans[1], part.clone());
-    // The answer was lost: the same again.
+    // The response was lost, so repeat the report.
     world.accepted(&spans[1], part);
     world.control(job, ControlVerb::Pause);
     for span in &spans[1..] {
@@ -83,7 +84,8 @@ fn only_a_verification_finds_damage() {
     assert!(matches!(outcome, ReportOutcome::Refused(_)), "{outcome:?}");
 }
 
-/// What version 1 got later: a report of its own, and a section of the snapshot. Both are there only where something is damaged.
+/// Findings were added to version 1 later, as a report and a snapshot section. Both appear only if
+/// there is damage.
 #[test]
 fn findings_are_read_and_written_as_ever() {
     let (world, job) = half_done();

@@ -1,4 +1,4 @@
-//! Several members: who settles, and what is leased of each.
+//! Jobs with several members: when they settle, and which of their tasks are leased.
 
 use holdfast_ledger::Action;
 use holdfast_types::RelationId;
@@ -6,7 +6,7 @@ use holdfast_types::RelationId;
 use crate::specs;
 use crate::world::{World, checkpoint, plan_of, settling_plan_of};
 
-/// Members are cut at about one time: nobody settles while another one is still read.
+/// No member settles while another is still being read, so that all end at about the same time.
 #[test]
 fn all_members_settle_when_the_last_is_read() {
     let mut world = World::new();

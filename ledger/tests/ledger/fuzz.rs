@@ -1,4 +1,5 @@
-//! Random commands, most of them nearly legal, against one ledger; all invariants after every step.
+//! Applies random, mostly almost-valid commands to one ledger, and checks all invariants after
+//! every step.
 
 use std::collections::VecDeque;
 
@@ -18,10 +19,10 @@ use crate::leader::{perform, work};
 use crate::world::{World, key};
 use crate::{access, keep, specs, users};
 
-/// One decision: what to do, and two numbers that choose how.
+/// One random choice: an operation and two parameters.
 pub(crate) type Choice = (u8, u16, u16);
 
-/// Reports that were sent, to be sent again later.
+/// The number of sent reports that are kept for replay.
 const REMEMBERED: usize = 12;
 
 struct Fuzz {
@@ -44,7 +45,7 @@ impl Fuzz {
         pick(jobs, by).unwrap_or(JobId(u64::from(by)))
     }
 
-    /// A job whose manifest may be written and is not known to be.
+    /// Picks a job that is committing but not yet committed.
     fn committing(&self, by: u16) -> Option<JobId> {
         let jobs = self.ledger().jobs();
         let jobs = jobs.filter(|job| job.is_committing() && !job.is_committed());
@@ -59,7 +60,7 @@ impl Fuzz {
         pick(leases.collect(), by)
     }
 
-    /// An expiry of some chains, or of one that there is not.
+    /// Builds an expiry of some chains, or of a non-existent one.
     fn expire(&mut self, a: u16, b: u16) -> Option<Action> {
         let layers = self.ledger().catalogue().iter();
         let mut chains: Vec<String> = layers.map(|layer| layer.path.full.clone()).collect();
@@ -204,7 +205,7 @@ impl Fuzz {
                 None => JobSpec::Backup(specs::full("nowhere", members, 10)),
             },
             4 if b.is_multiple_of(2) && layers.len() > 2 => {
-                // Chains in the order of their layers, and now and then a part of two.
+                // Layers are sorted by chain, so the range occasionally spans two chains.
                 let first = usize::from(b) % (layers.len() - 2);
                 let count = 3 + usize::from(a) % (layers.len() - first - 2);
                 JobSpec::Backup(specs::compaction(&layers[first..first + count], members))
@@ -424,7 +425,7 @@ impl Fuzz {
     fn source(&self, a: u16, b: u16) -> Action {
         let name = ["app", "other"][usize::from(b % 2)];
         match a % 24 {
-            // Rarely: chains end with the members that they are of.
+            // Do this rarely, because removing a member ends its chains.
             22 => {
                 let mut source =
                     specs::source(name, if b % 4 < 2 { &["eu", "us"] } else { &["us"] });
@@ -490,7 +491,8 @@ pub(crate) fn replay(world: &World) -> Ledger {
     ledger
 }
 
-/// Plays the choices; snapshots are taken and read back at some of them. `look` sees the state after every step.
+/// Applies the choices, and reloads the ledger from a snapshot at some of them. Calls `look` with
+/// the state after every step.
 pub(crate) fn play(choices: Vec<Choice>, mut look: impl FnMut(&Ledger)) -> World {
     let mut fuzz = Fuzz {
         world: World::new(),
@@ -526,8 +528,9 @@ pub(crate) fn choices() -> impl Strategy<Value = Vec<Choice>> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// R5, R6 and all of the ledger's own: random commands, snapshots taken and read back at random points, every effect lost and computed
-    /// again, and in the end everything is over and nothing is left.
+    /// Checks R5, R6 and the ledger's own invariants under random commands, with snapshots reloaded
+    /// at random points and every effect lost and recomputed. In the end every job must be
+    /// terminal, with nothing left over.
     #[test]
     fn nothing_breaks_an_invariant(choices in choices()) {
         let mut world = play(choices, |_| {});

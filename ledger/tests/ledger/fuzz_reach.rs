@@ -1,4 +1,4 @@
-//! What the fuzz reaches.
+//! Checks which states the fuzzer reaches.
 
 use holdfast_ledger::Ledger;
 use holdfast_types::{JobState, Phase, ScheduledLayer};
@@ -7,7 +7,7 @@ use proptest::test_runner::TestRunner;
 
 use crate::fuzz::{choices, play};
 
-/// What a state shows that is worth having been reached.
+/// Returns labels for the interesting conditions in a state.
 fn marks(ledger: &Ledger) -> Vec<String> {
     let mut marks = Vec::new();
     for job in ledger.jobs() {
@@ -74,10 +74,10 @@ fn marks(ledger: &Ledger) -> Vec<String> {
     marks
 }
 
-/// Plays at most; most of what is rare shows in the first hundreds.
+/// The maximum number of runs. Most rare states appear in the first few hundred.
 const MOST_PLAYS: u32 = 5000;
 
-/// A fuzz that never gets anywhere finds nothing: what is rare must be reached again and again.
+/// Checks that the fuzzer reaches rare states repeatedly. Otherwise it would find nothing.
 #[test]
 fn the_fuzz_reaches_what_is_rare() {
     let kinds = ["BACKUP", "RESTORE", "VERIFY"];
@@ -109,7 +109,7 @@ fn the_fuzz_reaches_what_is_rare() {
             JobState::ALL
                 .into_iter()
                 .filter(|state| *state != JobState::RevertFailed)
-                // Only a restore has something to undo that takes time.
+                // Only a restore spends time in the reverting state.
                 .filter(|state| *state != JobState::Reverting || kind == "RESTORE")
                 .map(|state| format!("{kind} {state}")),
         );

@@ -70,7 +70,7 @@ fn a_chain_keeps_its_hold_and_moves_it() {
         only(&world).chain.map(|chain| chain.layer),
         Some(first.path.clone())
     );
-    // It can only go on where the newest layer ended, and only with the chain's own hold.
+    // An incremental must start at the newest layer's end, and use the chain's own hold.
     let fault = refusal(&mut world, on(&first, HoldId(77), 30));
     assert_eq!(fault.code, ErrorCode::HistoryGone, "{fault}");
     run(&mut world, on(&first, hold, 30));
@@ -91,7 +91,8 @@ fn a_failed_incremental_leaves_the_hold_where_it_was() {
     run(&mut world, on(&base, hold, 21));
 }
 
-/// Found by the marathon's seed 1000000168: the job has given the hold back to its chain, and its last worker has yet to stop.
+/// The job has returned the hold to its chain, but its last worker has not stopped yet. Found by
+/// marathon seed 1000000168.
 #[test]
 fn a_hold_that_is_given_up_waits_for_the_last_worker_and_no_longer() {
     let (mut world, base, hold) = with_chain();
@@ -125,7 +126,7 @@ fn a_failed_full_starts_no_chain() {
 #[test]
 fn a_new_chain_supersedes_the_old_one() {
     let (mut world, base, old) = with_chain();
-    // The old one is in use while the new one is started: it goes when that use ends.
+    // The old hold is in use when the new chain starts. It is released when that use ends.
     let job = world.submit(JobSpec::Backup(on(&base, old, 20)));
     world.done(Action::StartJob { job });
     let newer = run(&mut world, starting(30));

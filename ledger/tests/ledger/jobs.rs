@@ -1,4 +1,4 @@
-//! The lives of jobs.
+//! The life cycle of jobs.
 
 use holdfast_ledger::{Action, Effect, Outcome, ReportBody, ReportOutcome, TaskKind};
 use holdfast_types::{
@@ -16,7 +16,7 @@ fn failure(code: ErrorCode) -> ReportBody {
     }
 }
 
-/// Performs those effects of the last command that `wanted` picks.
+/// Performs the last command's effects that match `wanted`.
 fn perform_told(world: &mut World, wanted: fn(&Effect) -> bool) -> usize {
     let told: Vec<_> = world
         .effects
@@ -173,7 +173,7 @@ fn paused_means_that_every_lease_is_gone() {
         6
     );
     assert!(world.lease(leased[0].id, "eu").is_err());
-    // What was in flight when the pause came still counts.
+    // Work that was in flight at the pause still counts.
     world.accepted(&leased[0], checkpoint(&leased[0], Some("c"), 10, true));
     world.accepted(&leased[1], checkpoint(&leased[1], None, 10, true));
     for view in &leased {
@@ -440,7 +440,7 @@ fn a_canceled_backup_is_swept_and_its_hold_released() {
     assert!(world.ledger.job(job).expect("a job").swept().is_some());
 }
 
-/// The chain's key, sealed, as a job has it.
+/// Returns a sealed chain key, as stored in a job.
 fn chain_key() -> Option<ChainKey> {
     Some(ChainKey {
         id: KeyId([7; 16]),
@@ -466,7 +466,7 @@ fn the_key_of_an_encrypted_chain_is_forgotten_when_nothing_needs_it() {
     world.done(Action::StartJob { job: backup });
     world.control(backup, ControlVerb::Cancel);
     assert_eq!(world.state(backup), JobState::Canceled);
-    // What it left is swept first, and for that its manifest may have to be read.
+    // The key is kept until the sweep, which may have to read the manifest.
     assert!(holds_key(&world, backup));
     world.run_to_end();
     assert!(world.ledger.job(backup).expect("a job").swept().is_some());
@@ -519,7 +519,8 @@ fn a_manifest_that_lands_after_the_cancellation_is_a_layer() {
     assert_eq!(world.ledger.catalogue().iter().count(), 1);
     world.run_to_end();
 
-    // Had it not landed before the sweep, it would be too late for it, and the place is free.
+    // A manifest that was not written before the sweep is too late, and the directory is free
+    // again.
     other.done(Action::JobSwept {
         job,
         objects: 6,
@@ -532,7 +533,8 @@ fn a_manifest_that_lands_after_the_cancellation_is_a_layer() {
     assert_eq!(other.ledger.catalogue().iter().count(), 1);
 }
 
-/// Otherwise a job that is cancelled while it rests would be shown as canceled, with a layer that anybody can restore.
+/// Otherwise a job that is cancelled while paused would show as cancelled, yet have a restorable
+/// layer.
 #[test]
 fn a_manifest_that_lands_during_a_pause_ends_the_job_well() {
     let mut world = World::new();
@@ -571,7 +573,7 @@ fn a_job_names_the_locality_that_it_waits_for() {
 }
 
 impl World {
-    /// A backup of which only the plan of `eu` can be leased.
+    /// Starts a backup in which only the plan of `eu` can be leased.
     fn planned_backup_in_eu_only(&mut self) -> holdfast_types::JobId {
         let job = self.started_backup();
         for view in self.lease_all(job) {

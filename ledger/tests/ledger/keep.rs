@@ -1,4 +1,4 @@
-//! How long the chains of schedules are kept: what is said, when it is looked for what has expired, and by whom.
+//! The retention of schedules' chains: its settings, when an expiry is due, and who runs it.
 
 use holdfast_ledger::{Action, LastExpiry, Ledger, Outcome};
 use holdfast_types::{
@@ -23,7 +23,7 @@ fn keep(schedule: ScheduleId, hours: Option<u64>, fulls: Option<u32>) -> Action 
     }
 }
 
-/// Something of this that a fuzz does.
+/// Builds a retention action for the fuzzer.
 pub(crate) fn drawn(ledger: &Ledger, schedule: ScheduleId, next: Timestamp, b: u16) -> Action {
     if b.is_multiple_of(2) {
         let hours = (b.is_multiple_of(3)).then_some(u64::from(b / 6 % 3));
@@ -39,7 +39,7 @@ pub(crate) fn drawn(ledger: &Ledger, schedule: ScheduleId, next: Timestamp, b: u
     }
 }
 
-/// Makes an expiry that of a schedule, sometimes of the same one again, and sometimes not.
+/// Sometimes gives an expiry a schedule's request key, which may repeat an earlier one.
 pub(crate) fn give_key(action: &mut Action, a: u16, b: u16) {
     if let (Action::SubmitJob { request, .. }, true) = (action, a.is_multiple_of(2)) {
         let due = Timestamp::from_millis(u64::from(b % 4));
@@ -66,7 +66,7 @@ fn due(world: &World) -> Option<Timestamp> {
     world.ledger.keep(FULL).expect("something is said").due
 }
 
-/// A full that succeeds as the run that is due.
+/// Completes a full as the schedule's due run.
 fn run_full(world: &mut World, second: u64) {
     let job = world.submit(JobSpec::Backup(specs::full("app", &["eu", "us"], second)));
     let record = world.ledger.schedule(FULL).expect("a schedule");
@@ -130,7 +130,7 @@ fn a_success_makes_it_due_and_each_time_is_told_once() {
     assert_eq!(world.refused(told).code, ErrorCode::FailedPrecondition);
     run_full(&mut world, 300);
     assert!(due(&world).expect("it is due again") > since);
-    // What is said anew waits for the next success, too.
+    // A changed retention also waits for the next successful run.
     world.done(keep(FULL, Some(2), None));
     assert_eq!(due(&world), None);
 }
@@ -156,7 +156,7 @@ fn schedules_remove_chains_of_a_collection_one_after_the_other() {
     };
     assert_eq!(fault.code, ErrorCode::FailedPrecondition);
     assert!(fault.message.contains(&format!("job {job}")), "{fault}");
-    // What somebody asks for by hand is not in its way.
+    // A scheduled expiry does not block a manual one.
     let by_hand = world.submission(specs::expire(&["two"]));
     assert!(matches!(world.apply(by_hand), Outcome::Job { .. }));
     world.run_to_end();
@@ -186,7 +186,7 @@ fn who_keeps_the_same_longest_decides() {
         fulls: Some(3),
     };
     assert_eq!(common(&world), Ok(both));
-    // One that goes elsewhere has no say.
+    // A schedule with another collection does not count.
     world.done(Action::AlterSchedule {
         schedule: ScheduleId(9),
         change: Box::new(ScheduleChange {

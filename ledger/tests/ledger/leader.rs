@@ -1,4 +1,5 @@
-//! A leader and workers that do whatever is pending, and nothing else: what they know, they read from the state.
+//! A simulated leader and workers that perform only the pending work. They know nothing but the
+//! ledger's state.
 
 use holdfast_ledger::{
     Action, Effect, ExpiredChain, Grant, PartRef, Report, ReportBody, TaskKind, TaskView,
@@ -10,7 +11,7 @@ use holdfast_types::{
 use crate::specs;
 use crate::world::{World, checkpoint, plan_of, settling_plan_of};
 
-/// What the leader proposes once it has performed an effect.
+/// Returns the action that the leader proposes after performing an effect.
 pub(crate) fn perform(world: &World, effect: &Effect) -> Option<Action> {
     match effect {
         Effect::StartJob { job } => Some(Action::StartJob { job: *job }),
@@ -122,7 +123,7 @@ fn dispatch(world: &World, job: JobId) -> Option<Action> {
     (!grants.is_empty()).then_some(Action::GrantLeases { grants })
 }
 
-/// What a worker reports next of a task that it holds. `choice` decides between legal ways.
+/// Returns a worker's next report for a task. `choice` selects among the valid ones.
 pub(crate) fn work(world: &World, view: &TaskView, choice: u64) -> ReportBody {
     let backup = world
         .ledger
@@ -143,7 +144,7 @@ pub(crate) fn work(world: &World, view: &TaskView, choice: u64) -> ReportBody {
             frontier,
             ..
         } => {
-            // One step further inside the span, if there is one between the frontier and the end.
+            // Advance within the span, if there is a key between the frontier and the end.
             let inner = (b'a'..=b'z')
                 .map(|letter| [letter])
                 .find(|letter| {
@@ -180,7 +181,7 @@ impl World {
         any
     }
 
-    /// Lets every lease make one step.
+    /// Advances every lease by one step.
     pub(crate) fn work_all(&mut self, seed: u64) {
         let leases: Vec<_> = self
             .ledger
@@ -190,7 +191,8 @@ impl World {
         for (step, view) in (0u64..).zip(leases) {
             let body = work(self, &view, seed + 4 * step);
             self.report(view.id, view.epoch, body);
-            // A plan that an earlier process began cannot be gone on with: it starts over under a new lease.
+            // A plan that an earlier process began cannot be resumed. It starts over under a new
+            // lease.
             let unplanned = self.ledger.task(view.id).is_some_and(|now| {
                 now.kind == TaskKind::Plan && now.lease.is_some() && now.epoch == view.epoch
             });
@@ -200,8 +202,8 @@ impl World {
         }
     }
 
-    /// Workers come, paused jobs are resumed, everything pending is done, by a leader that knows only the state: every job must end, and
-    /// nothing may be left.
+    /// Registers workers, resumes paused jobs and performs all pending effects from the state
+    /// alone. Asserts that every job ends and nothing is left over.
     pub(crate) fn run_to_end(&mut self) {
         const MAX_ROUNDS: u64 = 3_000;
         for place in ["eu", "us"] {

@@ -1,5 +1,5 @@
-//! The life of backups of a source whose history is a log: they end where their members are when all is read, and their chain's hold
-//! goes on with them.
+//! Backups of log-based sources. They end at their members' positions once all data is read, and
+//! advance their chain's hold.
 
 use holdfast_ledger::{Action, Effect, HoldRecord, LayerRecord, ReportBody, TaskView};
 use holdfast_types::{
@@ -58,7 +58,8 @@ fn relation(id: u64, name: TableName) -> Relation {
     }
 }
 
-/// Two databases: `shop` with a table in three spans, and `bank`, which has none. Each is settled by a span of its own.
+/// Plans two databases, each with a settling span: `shop` with a table in three spans, and `bank`
+/// without tables.
 fn plan() -> ReportBody {
     let mut spans = tile(7, &["g", "p"], 100);
     for database in [1, 2] {
@@ -78,7 +79,7 @@ fn plan() -> ReportBody {
     }
 }
 
-/// The end of a settling span.
+/// Returns the last checkpoint of a settling span.
 fn settle(view: &TaskView, lsn: u64, second: u64) -> ReportBody {
     let mut body = checkpoint(view, None, 60, true);
     if let ReportBody::Checkpoint(checkpoint) = &mut body {
@@ -101,7 +102,7 @@ pub(crate) fn plan_all(world: &mut World, job: JobId) {
     }
 }
 
-/// Reads every span that does not settle.
+/// Completes all non-settling spans.
 fn read_all(world: &mut World, job: JobId) {
     loop {
         let spans = world.lease_all(job);
@@ -130,7 +131,7 @@ fn settle_all(world: &mut World, job: JobId, ends: [(u64, u64); 4]) {
     }
 }
 
-/// Performs what is pending of these kinds, until nothing of them is.
+/// Performs the matching effects until none is pending.
 fn perform_all(world: &mut World, wanted: impl Fn(&Effect) -> bool) {
     loop {
         let pending = world.ledger.pending_effects();
@@ -168,7 +169,7 @@ fn only(world: &World) -> HoldRecord {
     holds[0].clone()
 }
 
-/// To where each member's history may go now.
+/// Returns the pending hold advance of each member.
 fn advances(world: &World) -> Vec<(MemberName, Position)> {
     let pending = world.ledger.pending_effects().into_iter();
     pending
@@ -200,7 +201,7 @@ fn a_full_ends_where_its_members_are_and_its_hold_follows() {
     let until = |member| settled.complete_until(member);
     assert_eq!((until(0), until(1)), (Some(hlc(12)), Some(hlc(13))));
     assert_eq!(settled.end(&spec), hlc(15), "the latest of them all");
-    // History may go only when the layer is durable and committed.
+    // History may be discarded only when the layer is durable and committed.
     assert_eq!(advances(&world), []);
     commit(&mut world);
     assert_eq!(world.state(job), JobState::Succeeded);
@@ -245,12 +246,12 @@ fn incrementals_go_on_with_the_hold_even_if_a_member_was_not_told_of_the_last() 
     );
     assert_eq!((next.start, next.end), (Some(hlc(15)), hlc(25)));
     assert_eq!(only(&world).position, hlc(25));
-    // Both are told of the newest layer only.
+    // Both members advance straight to the newest layer.
     assert_eq!(
         advances(&world),
         [(name("eu"), place(60)), (name("us"), place(1000))]
     );
-    // An answer about the layer before comes late, and counts for nothing.
+    // A late response for the previous layer is ignored.
     let late = Action::HoldAdvanced {
         hold,
         member: name("us"),
@@ -271,7 +272,7 @@ fn of_two_incrementals_at_once_the_second_is_refused() {
     let fault = world.refused(second);
     assert_eq!(fault.code, ErrorCode::FailedPrecondition);
     assert!(fault.message.contains(&format!("job {job}")), "{fault}");
-    // Nor is the hold to be had for a chain's dropping meanwhile.
+    // The hold cannot be dropped meanwhile either.
     assert!(world.refused(Action::DropHold { hold }).hint.is_some());
     world.run_to_end();
 }
@@ -393,7 +394,7 @@ fn an_operator_gives_a_chain_up() {
     assert_eq!(world.refused(action).code, ErrorCode::HistoryGone);
 }
 
-/// A plan of a member that has nothing of what is backed up.
+/// Returns the plan of a member that has none of the target.
 fn nothing() -> ReportBody {
     ReportBody::Plan {
         sequence: 0,
@@ -457,7 +458,7 @@ fn what_no_member_of_a_fleet_has_is_found_missing_before_anything_is_read() {
     }
 }
 
-/// Lets a backup through of which `eu` has nothing.
+/// Runs a backup in which `eu` has none of the target.
 fn run_without_eu(world: &mut World, spec: BackupSpec) -> LayerRecord {
     let path = spec.path.clone();
     let job = world.submit(JobSpec::Backup(spec));
@@ -490,7 +491,7 @@ fn a_member_may_have_nothing_of_a_layer_and_may_have_something_of_the_next() {
     assert_eq!(chain.members.len(), 2, "what may be there is released");
     assert_eq!(advances(&world), [(name("us"), place(700))]);
     advance_all(&mut world);
-    // What the chain covers need not be anywhere any more.
+    // An incremental's target may name objects that no longer exist.
     let spec = BackupSpec {
         target: Target::Databases(vec!["shop".into(), "dropped".into()]),
         ..on(&base, hold.id, 60)
@@ -537,7 +538,7 @@ fn a_backup_after_which_nothing_is_kept_leaves_no_hold() {
     assert!(only(&world).releasing.is_some());
     world.run_to_end();
     assert_eq!(world.ledger.holds().count(), 0);
-    // A chain ends with an incremental after which nothing is kept.
+    // A chain ends with an incremental after which no history is retained.
     let base = run(&mut world, full(20), FIRST);
     assert!(base.keeps_history);
     let hold = only(&world).id;

@@ -1,4 +1,5 @@
-//! The state machine from outside: commands in, outcomes and effects out, invariants after every step.
+//! Black-box tests of the state machine. They check outcomes, effects and, after every step, the
+//! invariants.
 
 mod access;
 mod bounds;

@@ -1,4 +1,5 @@
-//! The fuzz for hours: `cargo xtask ledger-fuzz` runs it, in a release with assertions.
+//! A fuzz run that lasts hours. `cargo xtask ledger-fuzz` runs it in a release build with
+//! assertions.
 
 use std::cell::Cell;
 
@@ -6,12 +7,12 @@ use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRu
 
 use crate::fuzz::{choices, play, replay};
 
-/// Games of one seed, of at most 400 steps each.
+/// The number of runs per seed, each of at most 400 steps.
 const GAMES: u32 = 20;
-/// Steps, unless `HOLDFAST_FUZZ_STEPS` says otherwise: enough to see that it works.
+/// The default for `HOLDFAST_FUZZ_STEPS`: enough for a smoke test.
 const STEPS: u64 = 2_000;
 
-/// A number from the environment.
+/// Reads a number from the environment.
 #[expect(
     clippy::disallowed_methods,
     reason = "how long to run is no part of the state"
@@ -25,7 +26,7 @@ fn number(name: &str, otherwise: u64) -> u64 {
     }
 }
 
-/// Plays the games of one seed; gives the steps. A failure is made as small as it gets, and shown.
+/// Runs the cases of one seed, and returns the number of steps. A failure is shrunk and printed.
 fn play_seed(seed: u64) -> u64 {
     let steps = Cell::new(0);
     let config = Config {
@@ -54,7 +55,7 @@ fn play_seed(seed: u64) -> u64 {
     steps.get()
 }
 
-/// Every invariant after every step, for as many steps as are asked for.
+/// Checks every invariant after every step, for the requested number of steps.
 #[test]
 fn a_marathon_breaks_no_invariant() {
     let wanted = number("HOLDFAST_FUZZ_STEPS", STEPS);

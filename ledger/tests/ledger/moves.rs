@@ -1,4 +1,4 @@
-//! Members that get another address, or go, while holds are on their servers.
+//! Members that change address or are removed while their servers have holds.
 
 use holdfast_ledger::{Action, Effect, Ledger};
 use holdfast_types::{ErrorCode, HoldId, JobSpec, MemberRecord, SourceRecord};
@@ -7,7 +7,7 @@ use crate::logged::{FIRST, SOURCE, full, plan_all, run, world};
 use crate::specs::locality;
 use crate::world::World;
 
-/// A source of two servers that keep the log for a chain.
+/// Returns a source of two servers that retain the log for a chain.
 pub(crate) fn with_chain() -> (World, HoldId) {
     let mut world = world();
     run(&mut world, full(10), FIRST);
@@ -28,7 +28,7 @@ fn change(source: SourceRecord) -> Action {
     }
 }
 
-/// Gives a member another address, and gives the member as it was.
+/// Changes a member's address, and returns its previous record.
 pub(crate) fn move_one(world: &mut World, name: &str, address: &str) -> MemberRecord {
     let mut source = source(world);
     let mut members = source.members.iter_mut();
@@ -62,7 +62,7 @@ fn what_a_member_leaves_on_a_server_is_released_there() {
     move_one(&mut world, "eu", "moved:2");
     assert_eq!(left(&world.ledger), [(hold, "eu:1"), (hold, "moved:1")]);
     assert_eq!(pending(&world), 2);
-    // It comes back: there it has its hold.
+    // The member returns to an address, and takes back its hold there.
     move_one(&mut world, "eu", "eu:1");
     assert_eq!(left(&world.ledger), [(hold, "moved:1"), (hold, "moved:2")]);
     let mut snapshot = Vec::new();

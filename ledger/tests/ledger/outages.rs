@@ -1,4 +1,4 @@
-//! Whoever is away, slow or full is waited for.
+//! Jobs wait for unreachable, slow or full parties.
 
 use holdfast_ledger::{Action, Job, Ledger, Outage, Outcome, ReportBody};
 use holdfast_types::{
@@ -33,7 +33,7 @@ fn first_task(world: &World, job: JobId) -> TaskId {
     ready.next().expect("a task").task
 }
 
-/// A minute later the task fails again.
+/// Fails the task again, a minute later.
 fn fail(world: &mut World, task: TaskId, body: ReportBody) {
     world.now = world.now.plus(MINUTE);
     world.lease(task, "eu").expect("a lease");
@@ -229,7 +229,7 @@ fn an_absence_of_the_coordinators_is_no_wait() {
     );
     assert_eq!(world.state(id), JobState::Running);
     assert!(only_outage(&world, id).waited < HOUR);
-    // A party that has not failed for so long, while another one did, is back.
+    // A party that has not failed for this long, while another one has, has recovered.
     world.now = world.now.plus(HOUR);
     fail(
         &mut world,
@@ -366,7 +366,7 @@ fn a_party_is_found_by_whatever_name_it_was_blamed() {
     world.apply(Action::JobWaits {
         job: id,
         member: None,
-        // There is one store.
+        // The collection has only one store.
         party: Party::Store(7),
         fault: Fault::new(ErrorCode::Unavailable, "no answer"),
     });

@@ -1,4 +1,4 @@
-//! Which reports are taken: the table of `apply/reports.rs`, row by row.
+//! Tests the table of report outcomes in `apply/reports.rs`, row by row.
 
 use holdfast_ledger::{Action, Checkpoint, Report, ReportBody, ReportOutcome, TaskView};
 use holdfast_types::{ByteCount, Epoch, RowCount, TaskId};
@@ -31,7 +31,7 @@ fn middle() -> (World, TaskView) {
 fn the_acceptance_table() {
     use ReportOutcome::{Accepted, Stale};
     let current = Epoch(1);
-    // Report, and what becomes of it; `None`: refused.
+    // Each report and its outcome; `None` means refused.
     let table = [
         (Epoch(0), delta("k", "m", false), Some(Stale)),
         (Epoch(2), delta("k", "m", false), Some(Stale)),
@@ -229,7 +229,7 @@ fn spans_in_hundreds_shrink_when_they_are_done() {
     world.accepted(&plan, batch(0, 1, &bounds, true));
     let mut before = Vec::new();
     world.ledger.write_snapshot(&mut before).expect("written");
-    // From both ends, so that finished chunks lie on both sides of unfinished ones.
+    // Work from both ends, so that finished chunks lie on both sides of unfinished ones.
     for round in 0..350usize {
         let ready: Vec<_> = world
             .ledger
@@ -256,7 +256,7 @@ fn spans_in_hundreds_shrink_when_they_are_done() {
     world.run_to_end();
 }
 
-/// A step that is done again says the same again, and a job has room for so many.
+/// A retried step repeats its problems, and a job keeps only a limited number.
 #[test]
 fn problems_are_kept_once_and_bounded() {
     let (mut world, view) = middle();

@@ -1,4 +1,4 @@
-//! Schedules: what is due, what follows from how a run ends, and what a pair shares.
+//! Schedules: when runs are due, the effects of their results, and what a pair shares.
 
 use holdfast_ledger::{Action, Outcome, ScheduleRecord};
 use holdfast_types::{
@@ -58,7 +58,7 @@ fn fire(schedule: ScheduleId, due: Timestamp, next: Timestamp, result: RunResult
     }
 }
 
-/// A run of incrementals for which keys of this version opened the chain.
+/// Fires an incremental run whose chain was opened by keys of this version.
 fn opened(due: Timestamp, next: Timestamp, version: u32) -> Action {
     Action::FireSchedule {
         schedule: INCREMENTAL,
@@ -76,13 +76,13 @@ fn change_keys(secret: u8) -> ScheduleChange {
     }
 }
 
-/// The versions of the keys from before that incrementals keep.
+/// Returns the versions of the incremental schedule's former keys.
 fn kept(world: &World) -> Vec<u32> {
     let former = record(world, INCREMENTAL).former_keys;
     former.iter().map(|former| former.version).collect()
 }
 
-/// A pair whose incrementals run.
+/// Returns a pair whose incremental schedule is active.
 fn active_pair() -> World {
     let mut world = pair();
     run_full(&mut world, 100, at(1_000));
@@ -109,17 +109,17 @@ fn keys_from_before_are_kept_until_newer_ones_have_opened_a_chain() {
     assert_eq!(former[0].keys, Some(specs::schedule_keys(2)));
     assert_eq!(former[2].keys, None, "not encrypted at first");
 
-    // The chain is still that of before the first change.
+    // The chain still predates the first change.
     world.done(opened(at(20), at(30), 0));
     assert_eq!(kept(&world), [2, 1, 0]);
     // A full was taken with the keys of the second change.
     world.done(opened(at(30), at(40), 2));
     assert_eq!(kept(&world), [2]);
-    // What was read before another change says nothing of the keys that came with it.
+    // A run that read the chain before another change does not affect the keys of that change.
     alter(&mut world, INCREMENTAL, change_keys(4));
     world.done(opened(at(40), at(50), 3));
     assert_eq!(kept(&world), [3]);
-    // Nobody knows which keys it was.
+    // The run does not report which keys opened the chain.
     world.done(fire(INCREMENTAL, at(50), at(60), RunResult::Skipped));
     assert_eq!(kept(&world), [3]);
     world.done(opened(at(60), at(70), 4));
@@ -171,7 +171,7 @@ fn a_schedule_shows_no_key() {
     );
 }
 
-/// Submits a full and says that it is the run of the schedule of fulls that is due.
+/// Submits a full, and records it as the full schedule's due run.
 fn run_full(world: &mut World, second: u64, next: Timestamp) -> JobId {
     let job = world.submit(JobSpec::Backup(specs::full("app", &["eu", "us"], second)));
     let due = record(world, FULL).next_run.expect("it runs");
@@ -228,7 +228,7 @@ fn a_run_is_told_once_and_only_when_it_is_due() {
     let under_way: Vec<_> = world.ledger.runs_under_way(FULL).collect();
     assert_eq!(under_way.len(), 1);
     assert_eq!(under_way[0].id(), job);
-    // A job is the run of one schedule.
+    // A job is the run of only one schedule.
     let other = fire(FULL, at(20), at(30), RunResult::Job(job));
     world.refused(other);
     assert_eq!(record(&world, FULL).next_run, Some(at(20)));
@@ -262,7 +262,7 @@ fn what_follows_a_failure_is_as_wished() {
         world.done(run);
         let failed = record(&world, FULL);
         let soon = failed.next_run.map(|next| {
-            // The world's clock goes on a little with every command.
+            // The world's clock advances slightly with every command.
             next.minus(Millis(next.as_millis() % MINUTE.0))
         });
         assert_eq!(soon, expected, "{request}");

@@ -1,4 +1,4 @@
-//! Spans that settle the others of their member.
+//! Settling spans.
 
 use holdfast_ledger::{ReportBody, ReportOutcome, TaskView};
 use holdfast_types::{Fault, JobId, JobState, Lsn, MemberEnd, RelationId, SettledDatabase, TaskId};
@@ -180,7 +180,7 @@ fn relations_that_are_too_many_for_one_report_come_before_the_end() {
     let again = lease(&mut world, job, settling[0].id.index).expect("free");
     let stale = world.report(settling[0].id, settling[0].epoch, some(&[6]));
     assert_eq!(stale, ReportOutcome::Stale);
-    // The answer to a report may be lost, and it comes again.
+    // A report is repeated if its response is lost.
     world.accepted(&again, some(&[8, 9]));
     world.accepted(&again, some(&[8, 9]));
     let mut rest = last(&again);

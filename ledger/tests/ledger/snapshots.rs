@@ -1,4 +1,4 @@
-//! Snapshots: what was written is read, and damage anywhere is noticed.
+//! Snapshots round-trip, and any damage is detected.
 
 use holdfast_ledger::{Ledger, ReportBody};
 use holdfast_types::{ErrorCode, JobSpec};

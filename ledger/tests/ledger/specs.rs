@@ -78,7 +78,7 @@ pub(crate) fn incremental(on: &LayerRecord, members: &[&str], second: u64) -> Ba
     }
 }
 
-/// A compaction of layers that follow one another; the first one stays, and is the parent.
+/// Returns a compaction of consecutive layers. The first is the parent, and is not merged.
 pub(crate) fn compaction(layers: &[&LayerRecord], members: &[&str]) -> BackupSpec {
     let (Some(parent), Some(last)) = (layers.first(), layers.last()) else {
         panic!("nothing to merge");
@@ -148,7 +148,7 @@ pub(crate) fn expire(chains: &[&str]) -> JobSpec {
     })
 }
 
-/// One of each option that the fixture of options has.
+/// Returns options with a value for each one in the options fixture.
 pub(crate) fn options() -> JobOptions {
     JobOptions {
         strict: true,
@@ -162,7 +162,7 @@ pub(crate) fn options() -> JobOptions {
     }
 }
 
-/// A schedule of the source `app`; with `incremental` a pair, whose halves have these ids.
+/// Returns a schedule for the source `app`, or a pair if an `incremental` id is given.
 pub(crate) fn schedule(full: u64, incremental: Option<u64>, next: Timestamp) -> NewSchedule {
     NewSchedule {
         label: format!("schedule {full}"),
@@ -187,7 +187,7 @@ pub(crate) fn schedule(full: u64, incremental: Option<u64>, next: Timestamp) -> 
     }
 }
 
-/// Keys of a schedule; `secret` stands for what is sealed of them.
+/// Returns a schedule's keys. `secret` fills the sealed bytes.
 pub(crate) fn schedule_keys(secret: u8) -> ScheduleKeys {
     ScheduleKeys {
         passphrase: true,
@@ -196,7 +196,7 @@ pub(crate) fn schedule_keys(secret: u8) -> ScheduleKeys {
     }
 }
 
-/// Some change of a schedule.
+/// Returns an arbitrary change to a schedule.
 pub(crate) fn change(by: u16, next: Timestamp) -> ScheduleChange {
     let cadence = || Cadence {
         cron: "@daily".to_owned(),
@@ -245,7 +245,7 @@ pub(crate) fn change(by: u16, next: Timestamp) -> ScheduleChange {
     }
 }
 
-/// A connection that leads to an address; `secret` stands for what is sealed of it.
+/// Returns a user. `secret` fills the sealed verifier.
 pub(crate) fn user(name: &str, secret: u8) -> UserRecord {
     UserRecord {
         name: name.parse().expect("a name"),

@@ -1,4 +1,4 @@
-//! Targets that some members lack, or all.
+//! Targets that some or all members lack.
 
 use holdfast_ledger::{Action, ReportBody};
 use holdfast_types::{ErrorCode, JobId, JobSpec, JobState, Phase, Relation, TableName, Target};

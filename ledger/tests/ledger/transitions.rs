@@ -1,4 +1,5 @@
-//! Every (state, event) pair: `JobState::next` as a table, and the ledger's answer to every request in every state.
+//! Tests every (state, event) pair: `JobState::next` as a table, and the ledger's response to every
+//! request in every state.
 
 use holdfast_ledger::{Action, Outcome, ReportBody};
 use holdfast_types::{
@@ -12,7 +13,7 @@ const P: ControlVerb = ControlVerb::Pause;
 const R: ControlVerb = ControlVerb::Resume;
 const C: ControlVerb = ControlVerb::Cancel;
 
-/// CockroachDB's matrix: where a request leads, `Some(same)` if it is a no-op, `None` if it is refused.
+/// Returns the next state in CockroachDB's matrix: `Some(same)` for a no-op, `None` for a refusal.
 fn matrix(state: JobState, verb: ControlVerb, cannot_succeed: bool) -> Option<JobState> {
     use JobState::{
         CancelRequested, Canceled, PauseRequested, Paused, Pending, Reverting, Running,
@@ -91,7 +92,7 @@ fn all_other_events_are_legal_in_few_places() {
     }
 }
 
-/// A restore (which has something to undo) brought to a state, and whether it has a failure reason there.
+/// Brings a restore, which has something to revert, to a state, with or without a failure reason.
 fn bring(state: JobState, cannot_succeed: bool) -> Option<(World, JobId)> {
     let mut world = World::new();
     let job = world.submit(specs::restore("app", &["eu"]));
@@ -182,7 +183,7 @@ fn the_ledger_answers_every_request_in_every_state() {
                     Some(expected) => {
                         let now = world.state(job);
                         assert_eq!(outcome, Outcome::State(now));
-                        // A request that waits for leases is granted at once where there are none.
+                        // A request that waits for leases completes at once if there are none.
                         let settled = match expected {
                             JobState::PauseRequested if now != expected => JobState::Paused,
                             JobState::CancelRequested if now == JobState::Canceled => now,

@@ -17,7 +17,7 @@ fn put(user: &str, secret: u8, alter: bool) -> Action {
     }
 }
 
-/// What the fuzz does with users: two numbers choose.
+/// Builds a user action for the fuzzer from two random numbers.
 pub(crate) fn drawn(a: u16, b: u16) -> Action {
     let name = ["ann", "bob"][usize::from(b / 2 % 2)];
     match a % 3 {
@@ -48,7 +48,7 @@ fn a_user_is_made_once_and_gets_other_passwords() {
     assert_eq!(found.created_at, Timestamp::from_millis(1));
     assert_eq!(found.changed_at, Timestamp::from_millis(3));
     assert_eq!(found.sealed, SealedBytes::from_sealed(vec![3; 20]));
-    // Names differ by case.
+    // Names are case-sensitive.
     assert_eq!(world.ledger.user(&name("Ann")), None);
     let drop = || Action::DropUser { user: name("ann") };
     world.done(drop());

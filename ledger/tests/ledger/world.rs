@@ -22,7 +22,7 @@ pub(crate) struct World {
     pub(crate) now: Timestamp,
     /// The call that the next commands carry.
     pub(crate) call: Option<Box<holdfast_ledger::AuditEntry>>,
-    /// What the last command made pending.
+    /// The effects that the last command made pending.
     pub(crate) effects: Vec<Effect>,
     pub(crate) next_id: u64,
 }
@@ -87,8 +87,8 @@ impl World {
         world
     }
 
-    /// Applies a command and checks everything that must hold. The effects it returns must be pending, and all that it made pending
-    /// must be among them.
+    /// Applies a command and checks all invariants. The returned effects must be pending, and must
+    /// include all newly pending ones.
     pub(crate) fn apply(&mut self, action: Action) -> Outcome {
         let witness = invariants::Witness::of(&self.ledger);
         let before: BTreeSet<_> = self.ledger.pending_effects().into_iter().collect();
@@ -192,7 +192,8 @@ impl World {
         job
     }
 
-    /// A full of `app` whose members are planned: on each, relation 1 in spans `..g`, `g..p`, `p..` of 100 bytes.
+    /// Returns a planned full of `app`. Each member has relation 1, in the spans `..g`, `g..p` and
+    /// `p..` of 100 bytes each.
     pub(crate) fn planned_backup(&mut self) -> JobId {
         let job = self.started_backup();
         self.plan(job);
@@ -206,7 +207,8 @@ impl World {
         }
     }
 
-    /// Leases every ready task to the worker of its member's place (of a verification: any).
+    /// Leases every ready task to the worker in its member's locality, or to any worker for a
+    /// verification.
     pub(crate) fn lease_all(&mut self, job: JobId) -> Vec<TaskView> {
         let ready: Vec<_> = self.ledger.ready_tasks(job).collect();
         let mut leased = Vec::new();
@@ -250,7 +252,7 @@ impl World {
         assert_eq!(outcome, ReportOutcome::Accepted);
     }
 
-    /// A leased task with its present frontier.
+    /// Returns a leased task with its current frontier.
     pub(crate) fn view(&self, task: TaskId) -> TaskView {
         self.ledger.task(task).expect("an unfinished task")
     }
@@ -278,7 +280,7 @@ pub(crate) fn plan_of(id: u64) -> ReportBody {
     }
 }
 
-/// As [`plan_of`], with two spans of another relation that settle the rest.
+/// Like [`plan_of`], plus two settling spans of another relation.
 pub(crate) fn settling_plan_of(id: u64) -> ReportBody {
     let mut spans = tile(id, &["g", "p"], 100);
     spans.extend(
@@ -304,7 +306,7 @@ pub(crate) fn settled(second: u64) -> MemberEnd {
     }
 }
 
-/// A checkpoint of a span from its frontier to `to`; `None`: to its end, as the last.
+/// Builds a checkpoint from a span's frontier to `to`, or the last checkpoint for `None`.
 pub(crate) fn checkpoint(
     view: &TaskView,
     to: Option<&str>,

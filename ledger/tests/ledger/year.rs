@@ -1,4 +1,5 @@
-//! A pair of schedules for a year, whose leaders die at the worst moments: before, between and after what they propose.
+//! Runs a pair of schedules for a year. Leaders die at the worst moments: before, between and after
+//! their proposals.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ const INCREMENTALS: u64 = DAY / 4;
 const KEPT: u64 = 28 * DAY;
 const MEMBERS: &[&str] = &["eu", "us"];
 
-/// Small, seeded, and good enough to choose by.
+/// A small seeded random generator.
 struct Dice(u64);
 
 impl Dice {
@@ -42,9 +43,9 @@ impl Dice {
 struct Year {
     world: World,
     dice: Dice,
-    /// Nobody leads before this.
+    /// There is no leader before this time.
     dead_until: Timestamp,
-    /// Every run that ever was, with its job.
+    /// Every run so far, with its job.
     runs: BTreeMap<(ScheduleId, Timestamp), JobId>,
     expiries: u32,
     leaders_killed: u32,
@@ -81,7 +82,7 @@ impl Year {
         }
     }
 
-    /// Whether the leader dies here; another one leads after seconds, or after days.
+    /// Decides whether the leader dies here. The next one takes over after seconds or days.
     fn dies(&mut self) -> bool {
         if !self.dice.one_in(40) {
             return false;
@@ -95,7 +96,7 @@ impl Year {
         true
     }
 
-    /// What the schedule clock does, one step after the other.
+    /// Simulates the schedule clock, step by step.
     fn look(&mut self) {
         let records: Vec<ScheduleRecord> = self.world.ledger.schedules().cloned().collect();
         for record in records {
@@ -112,7 +113,7 @@ impl Year {
                 RunDecision::IsSkipped => RunResult::Skipped,
                 RunDecision::Runs => match self.submit(&record, due) {
                     Some(job) => RunResult::Job(job),
-                    // Another job writes to the chain: it is due still.
+                    // Another job is writing to the chain, so the run stays due.
                     None => continue,
                 },
             };
@@ -137,7 +138,7 @@ impl Year {
         let now = self.world.now;
         let as_of = record.as_of(due, now);
         let newest = self.newest();
-        // Where the newest layer ends only one can end.
+        // The new layer must end after the newest one.
         let taken = newest.as_ref().map(|layer| layer.end.wall);
         let end = as_of
             .filter(|end| taken.is_none_or(|taken| *end > taken))
@@ -163,7 +164,7 @@ impl Year {
         };
         match self.world.apply(action) {
             Outcome::Job { job, .. } => {
-                // However many leaders submit it.
+                // A run has one job, however many leaders submit it.
                 let known = self.runs.entry((record.id, due)).or_insert(job);
                 assert_eq!(*known, job, "a second job of a run");
                 Some(job)
@@ -184,7 +185,7 @@ impl Year {
         catalogue.newest(COLLECTION, &newest.path.full).cloned()
     }
 
-    /// What the expiry clock does.
+    /// Simulates the expiry clock.
     fn expire(&mut self) {
         let Some(due) = self.world.ledger.keep(FULL).and_then(|it| it.due) else {
             return;
@@ -212,7 +213,7 @@ impl Year {
                     self.expiries += u32::from(!existed);
                     result = LastExpiry::Job(job);
                 }
-                // Another one is under way.
+                // Another expiry is running.
                 Outcome::Refused(_) => return,
                 other => panic!("{other:?}"),
             }
@@ -227,7 +228,8 @@ impl Year {
         });
     }
 
-    /// Some of what is pending and leased moves on; now and then somebody cancels a backup, and old jobs are forgotten.
+    /// Advances some pending effects and leases. Occasionally cancels a backup, and forgets old
+    /// jobs.
     fn work(&mut self, round: u64) {
         for _ in 0..self.dice.below(12) {
             self.world.perform_pending();
@@ -249,7 +251,7 @@ impl Year {
     }
 }
 
-/// The next regular time after this.
+/// Returns the next regular time after `after`.
 fn next_of(record: &ScheduleRecord, after: Timestamp) -> Timestamp {
     let period = match record.layer {
         ScheduledLayer::Full => FULLS,
@@ -265,7 +267,7 @@ fn play(seed: u64) {
     let mut round = 0;
     while year.world.now < end {
         round += 1;
-        // Denser where something is due, so that runs are on time while somebody leads.
+        // Take smaller steps near a due time, so that runs are on time while there is a leader.
         let next = year.world.ledger.schedules().filter_map(|it| it.next_run);
         let next = next.min().unwrap_or(end);
         let step = 30 * MINUTE;
@@ -281,7 +283,8 @@ fn play(seed: u64) {
         }
     }
     assert!(year.leaders_killed > 20, "{}", year.leaders_killed);
-    // Each tick at most once, and none left out while somebody leads: an outage or a run that waits costs some of 1,460.
+    // Each tick runs at most once, and none is skipped while there is a leader. Outages and waiting
+    // runs cost some of the 1,460.
     let of = |schedule| year.runs.keys().filter(|(id, _)| *id == schedule).count();
     let (fulls, incrementals) = (of(FULL), of(INCREMENTAL));
     assert!((48..=54).contains(&fulls), "{fulls} fulls");
@@ -289,7 +292,7 @@ fn play(seed: u64) {
         (1_300..=1_461).contains(&incrementals),
         "{incrementals} incrementals"
     );
-    // What is no longer kept is gone, and all that is kept is there.
+    // Expired chains are gone, and all retained ones exist.
     assert!(year.expiries > 20, "{}", year.expiries);
     let catalogue = year.world.ledger.catalogue();
     let fulls = catalogue.of_collection(COLLECTION);

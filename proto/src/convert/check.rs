@@ -1,4 +1,4 @@
-//! Questions to members: how they would be backed up.
+//! Checks of members, such as how they would be backed up.
 
 use bytes::Bytes;
 use holdfast_types::{
@@ -9,57 +9,57 @@ use super::{from_json, to_json};
 use crate::fault::{fault_to_wire, wire_to_fault};
 use crate::v1;
 
-/// A hold that is on no member.
+/// A hold id that exists on no member.
 const NO_HOLD: u64 = u64::MAX;
 
-/// A question to a member.
+/// A request to check a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckOrder {
-    /// Tells answers apart.
+    /// The id that matches the response to the request.
     pub question: u64,
     /// The kind of source.
     pub kind: SourceKind,
     /// The member.
     pub member: MemberRecord,
-    /// What is asked.
+    /// The check to run.
     pub what: CheckWhat,
 }
 
-/// What is asked of a member.
+/// The kind of check to run on a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CheckWhat {
     /// How it would be backed up.
     Backup,
-    /// How this hold stands.
+    /// The status of this hold.
     Hold(HoldId),
-    /// How all holds of Holdfast on it stand, whichever cluster made them.
+    /// The status of all Holdfast holds on it, from any cluster.
     AllHolds,
-    /// What a restore would make there, of which it is the member of that index.
+    /// What a restore would create on it. The number is its index among the restore's members.
     Restore(Box<RestoreSpec>, u32),
-    /// How the objects are made that this restore would read of its member of that index.
+    /// The definitions of the objects that a restore would read for the member with this index.
     Definitions(Box<RestoreSpec>, u32),
-    /// Which of the databases and tables that this names it does not have.
+    /// The databases and tables in this target that it lacks.
     Missing(Target),
-    /// With which of these endings the name of one of these tables is taken.
+    /// The suffixes with which the name of any of these tables is taken.
     TakenEndings(Vec<TableName>, Vec<String>),
 }
 
-/// What there is to say of a member.
+/// The result of a check on a member.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct CheckReport {
-    /// JSON of `holdfast_source::MemberCheck`, of `holdfast_source::Definitions` or of a list of names or endings, whichever was asked for;
-    /// empty if only a hold was.
+    /// JSON of `holdfast_source::MemberCheck`, of `holdfast_source::Definitions` or of a list of
+    /// names or suffixes, depending on the request. Empty for a check of a hold.
     pub report: Bytes,
-    /// How that hold stands, or all of them.
+    /// The status of the requested hold, or of all holds.
     pub holds: Vec<v1::HoldStanding>,
 }
 
-/// The answer to a [`CheckOrder`].
+/// The response to a [`CheckOrder`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct CheckAnswer {
     /// As in the order.
     pub question: u64,
-    /// The report, or why the member could not be looked at.
+    /// The report, or the error that prevented the check.
     pub outcome: Result<CheckReport, Fault>,
 }
 
@@ -136,7 +136,8 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
     }
 }
 
-/// A specification, or, if it has further options, a pair of both: a worker that does not know them refuses it.
+/// Encodes a specification, paired with its job options if it has any. A worker that does not know
+/// the options then rejects it.
 fn restore_to_wire(spec: &RestoreSpec) -> Bytes {
     match spec.job_options.is_default() {
         true => to_json(spec),

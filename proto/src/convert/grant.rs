@@ -1,4 +1,4 @@
-//! What a leader gives to a worker.
+//! The grants that the leader sends to workers.
 
 use bytes::Bytes;
 use holdfast_types::{
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::v1;
 
-/// A lease, with all that is needed to do the task.
+/// A lease, with the details needed to run the task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     /// The lease.
@@ -19,20 +19,20 @@ pub struct Grant {
     pub spec: JobSpec,
     /// The job's hold, if it needs one.
     pub hold: Option<HoldId>,
-    /// The cluster that grants.
+    /// The granting cluster.
     pub cluster: ClusterId,
-    /// What is to be done.
+    /// The work to do.
     pub work: Work,
 }
 
-/// What a grant asks for.
+/// The work of a granted task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Work {
-    /// Place the hold, describe the member, cut it into spans.
+    /// Place the hold, describe the member, and split it into spans.
     Plan {
         /// Index of the member in the specification.
         member: u32,
-        /// About how many logical bytes a span should have.
+        /// The target size of a span, in logical bytes.
         span_size: ByteCount,
     },
     /// Transfer one span.
@@ -56,23 +56,25 @@ pub enum Work {
 pub struct SpanWork {
     /// Index of the member in the specification.
     pub member: u32,
-    /// The relation (a verification: the layer's index).
+    /// The relation, or the layer's index in a verification.
     pub relation: RelationId,
     /// First key.
     pub start: SealedBytes,
-    /// First key after.
+    /// Exclusive end key.
     pub end: SealedBytes,
     /// Everything before this is done.
     pub frontier: SealedBytes,
-    /// The relation as planned, if the specification does not tell.
+    /// The planned relation, if the specification does not describe it.
     pub record: Option<Relation>,
-    /// All other spans of the member are done: its last checkpoint says where its database ended, and what the layer holds of it.
+    /// Whether this is a settling span, which runs once all other spans of the member are done. Its
+    /// last checkpoint reports its database's end and relations.
     pub settles: bool,
-    /// If it settles: the other relations of its database, as planned.
+    /// For a settling span, the other planned relations of its database.
     pub planned: Vec<Relation>,
 }
 
-/// A relation for [`SpanWork::planned`]: JSON would write a definition four times as long.
+/// Encodes a relation for [`SpanWork::planned`]. The definition is sent as bytes, because JSON
+/// would quadruple its length.
 #[must_use]
 pub fn planned_to_wire(relation: &Relation) -> v1::PlannedRelation {
     let record = Relation {

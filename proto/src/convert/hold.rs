@@ -1,4 +1,4 @@
-//! What is to become of holds, and what became of them.
+//! Requests to release or advance holds, and their results.
 
 use holdfast_types::{Fault, HoldId, MemberName, MemberRecord, Position, SourceKind, SourceName};
 
@@ -6,22 +6,22 @@ use super::{from_json, to_json};
 use crate::fault::{fault_to_wire, wire_to_fault};
 use crate::v1;
 
-/// What is to become of a hold on a member.
+/// A request to release or advance a hold on a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HoldOrder {
     /// The hold.
     pub hold: HoldId,
     /// The source.
     pub source: SourceName,
-    /// Its kind.
+    /// The source's kind.
     pub kind: SourceKind,
     /// The member.
     pub member: MemberRecord,
-    /// History up to here may go, and the hold stays; `None`: it ends.
+    /// The position up to which history may be discarded; `None` releases the hold.
     pub advance_to: Option<Position>,
 }
 
-/// What became of a [`HoldOrder`].
+/// The result of a [`HoldOrder`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HoldAnswer {
     /// The hold.

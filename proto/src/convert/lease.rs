@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::v1;
 
-/// A lease as both sides name it: a task and the epoch of its holder.
+/// The identity of a lease: a task and its holder's epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lease {
     /// The task.
@@ -15,7 +15,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// From the three numbers that messages carry.
+    /// Creates a lease from the three numbers in a message.
     #[must_use]
     pub fn new(job: u64, task: u32, epoch: u64) -> Self {
         Self {

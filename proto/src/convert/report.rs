@@ -1,4 +1,4 @@
-//! What a worker says of its tasks.
+//! Workers' reports about their tasks.
 
 use bytes::Bytes;
 use holdfast_types::{
@@ -17,18 +17,18 @@ const MEMBER: &str = "member";
 const STORE: &str = "store";
 const WORKER: &str = "worker";
 
-/// A worker's report of a task.
+/// A worker's report about a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseReport {
-    /// The lease under which the worker speaks.
+    /// The lease under which the worker reports.
     pub lease: Lease,
-    /// Grows by one with every report of a lease; the acknowledgement repeats it.
+    /// Increases by one with every report of a lease. The acknowledgement repeats it.
     pub sequence: u64,
-    /// What it says.
+    /// The report's content.
     pub body: LeaseReportBody,
 }
 
-/// What a worker says of a task.
+/// The content of a worker's report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeaseReportBody {
     /// Part of a plan.
@@ -44,23 +44,24 @@ pub enum LeaseReportBody {
     },
     /// Durable progress: everything in `[from, to)` is done.
     Checkpoint {
-        /// The frontier before.
+        /// The old frontier.
         from: SealedBytes,
-        /// The frontier after.
+        /// The new frontier.
         to: SealedBytes,
         /// The span is finished.
         last: bool,
-        /// The objects that prove it.
+        /// The objects that hold the data.
         objects: Vec<ObjectRef>,
         /// Bytes read from the source (backup) or the collection (restore, verify).
         read: ByteCount,
         /// Bytes written to the collection (backup) or the source (restore).
         written: ByteCount,
-        /// Rows.
+        /// The number of rows.
         rows: RowCount,
-        /// With the last one of a settling span: where its database ended, and what the layer holds of it.
+        /// In a settling span's last checkpoint: the database's end position, and its relations in
+        /// the layer.
         settled: Option<SettledDatabase>,
-        /// Of a verification: the damaged objects in between.
+        /// For a verification, the damaged objects in the range.
         findings: Findings,
     },
     /// A finish or revert task is done.
@@ -70,29 +71,29 @@ pub enum LeaseReportBody {
         /// Digest found.
         fingerprint: Option<Digest>,
     },
-    /// Something that whoever asked for the job should know; the task goes on.
+    /// Information for the user who submitted the job. The task continues.
     Notes {
-        /// What, for people.
+        /// The notes, for display.
         notes: Vec<String>,
-        /// What will be missing at the end, and why.
+        /// The skipped items, with reasons.
         problems: Vec<String>,
     },
-    /// Some of the relations that a settling span has found, which are too many for its checkpoint.
+    /// A batch of a settling span's relations, when they do not fit in its checkpoint.
     Held {
         /// The relations.
         relations: Vec<Relation>,
     },
-    /// The lease is given back; nothing is in flight.
+    /// The worker returns the lease; nothing is in flight.
     Released,
     /// The task failed.
     Failed {
-        /// Why, and who is to blame.
+        /// The error, with the responsible party.
         fault: Fault,
     },
 }
 
 impl LeaseReportBody {
-    /// Whether the lease ends when this report is accepted.
+    /// Returns whether accepting this report ends the lease.
     #[must_use]
     pub fn is_final(&self) -> bool {
         match self {
@@ -247,7 +248,7 @@ impl TryFrom<v1::TaskReport> for LeaseReport {
                     MEMBER => Some(Party::Member),
                     STORE => u16::try_from(failed.store).ok().map(Party::Store),
                     WORKER => Some(Party::Worker),
-                    // An older worker's, or a newer one's.
+                    // An older worker names no party, and a newer one may name an unknown one.
                     _ => None,
                 };
                 let fault = failed.fault.map(wire_to_fault);

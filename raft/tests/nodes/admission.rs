@@ -1,4 +1,4 @@
-//! Who may take part: nodes with another key, and nodes that were removed.
+//! Admission of nodes that have another key, or were removed.
 
 use crate::cluster::{CLUSTER, DIR, Host, StoppedNode, found, insist, leader};
 use holdfast_raft::{KeyCheck, Participation, RaftConfig};
@@ -43,7 +43,7 @@ async fn a_node_with_another_key_is_not_added_and_ends() {
     assert_names_the_key(&added.expect_err("refused"), "/keys/other");
     assert_names_the_key(&refused(&stranger).await, "/keys/other");
     assert_eq!(hosts[0].node.members().len(), 3);
-    // With the right one it is let in.
+    // With the right key it is admitted.
     let right = Host::new(5, with_key).await;
     insist(async || hosts[0].node.add_member(NodeId(5), &right.address).await).await;
 }
@@ -107,7 +107,7 @@ async fn a_node_that_was_removed_while_it_was_down_learns_it_when_it_starts() {
     hosts.push(second);
     let third = Host::new(3, with_key).await;
     insist(async || hosts[0].node.add_member(NodeId(3), &third.address).await).await;
-    // It stops, and is told nothing of its removal.
+    // The node stops, so it does not learn of its removal.
     let stopped = third.stop().await;
     insist(async || hosts[0].node.remove_member(NodeId(3)).await).await;
     let again = stopped.start().await;

@@ -23,7 +23,7 @@ async fn open(disk: &MemoryDisk, tune: impl FnOnce(&mut RaftConfig)) -> Result<N
     Node::start(config, env(disk, &Arc::new(CuttableNet::default()))).await
 }
 
-/// The disk of a stopped node 1 with some commands in its log.
+/// Returns the disk of a stopped node 1 with some commands in its log.
 async fn used_disk(snapshot: bool) -> MemoryDisk {
     let mut hosts = found(1, |_| {}).await;
     leader(&hosts).await;
@@ -89,7 +89,8 @@ async fn a_damaged_log_is_named_and_not_served() {
     assert_eq!(node.read(|toy| toy.values.len()), 30);
 }
 
-/// The last commit of a node that lost its power was acknowledged. If it is damaged then, the state before it is whole, and must not be taken for all.
+/// A node's last commit before a power failure was acknowledged. If that commit is then damaged,
+/// the intact earlier state must not be accepted as complete.
 #[tokio::test]
 async fn an_acknowledged_commit_is_never_lost_without_a_word() {
     const LAST: u64 = 0x5ead_beef_0000_00ff;
@@ -116,7 +117,7 @@ async fn an_acknowledged_commit_is_never_lost_without_a_word() {
         disk.corrupt(LOG, *offset as u64, 0x40).expect("flips back");
     }
     let node = open(&disk, |_| {}).await.expect("is whole again");
-    // Alone, it commits what is in its log once more before it applies it.
+    // As the only voter, it commits its log again before applying it.
     let is_whole = || node.read(|toy| toy.values == [1, 2, LAST]);
     eventually("the log is applied", is_whole).await;
 }
@@ -251,7 +252,7 @@ async fn a_disk_that_is_full_stops_the_node_and_damages_nothing() {
     let fault = full.append(1).await.expect_err("is stopped");
     assert_eq!(fault.code, ErrorCode::StorageFull, "{fault}");
 
-    // The others go on, and with space it comes back whole.
+    // The others continue, and the node recovers fully once it has space.
     let stopped = hosts.remove(leading).stop().await;
     hosts[0].append(next + 1).await.expect("is committed");
     stopped.disk.set_capacity(u64::MAX);
@@ -264,7 +265,7 @@ async fn a_disk_that_is_full_stops_the_node_and_damages_nothing() {
     );
 }
 
-/// Speaks to a node as anybody on the network can.
+/// Returns a raw client, as any host on the network could create.
 fn client(address: &str) -> RaftTransportClient<tonic::transport::Channel> {
     let net = Arc::new(CuttableNet::default());
     let channel = channel(net, address, ChannelOptions::default()).expect("an address");
@@ -349,7 +350,7 @@ async fn garbage_is_answered_and_changes_nothing() {
     };
     let status = client.forward(short).await.expect_err("no cluster id");
     assert_eq!(code(&status), refused);
-    // `ForwardRequest::Propose` of one command that is none.
+    // `ForwardRequest::Propose` with one invalid command.
     let status = client
         .forward(message(b"\x00\x01\x03abc"))
         .await

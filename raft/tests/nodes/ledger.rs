@@ -40,7 +40,7 @@ async fn one_node_alone_leads_keeps_its_leases_and_comes_back() {
     let again = node.propose(&found).await.expect("is committed");
     assert_eq!(again, Outcome::NoOp);
 
-    // It is its own majority, also when nothing happens for long.
+    // The node is its own majority, even after a long idle time.
     for _ in 0..10 {
         tokio::time::sleep(Duration::from_millis(200)).await;
         assert!(node.quorum_acked_within(Duration::from_millis(1000)));

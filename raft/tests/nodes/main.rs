@@ -1,4 +1,4 @@
-//! Nodes of raft in one process, over real sockets.
+//! Tests of in-process Raft nodes, over real sockets.
 
 mod admission;
 mod cluster;

@@ -1,4 +1,4 @@
-//! Changing the members, snapshots for new ones, partitions.
+//! Membership changes, snapshots for new members, and partitions.
 
 use crate::cluster::{
     Append, CLUSTER, Host, PATIENCE, converge, eventually, files, found, insist, leader,
@@ -17,13 +17,13 @@ fn short_log(config: &mut RaftConfig) {
     config.kept_entries = 5;
 }
 
-/// Found by an end-to-end test: the leader died some milliseconds after a coordinator had been replaced, and the new one, which had caught
-/// up without knowing it, refused to vote for ever.
+/// If the leader dies just after a coordinator is replaced, the new one must vote. It could
+/// otherwise have caught up without knowing it, and refuse to vote for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_voter_votes_from_the_first_moment() {
     let mut hosts = found(3, |_| ()).await;
     let first = leader(&hosts).await;
-    // The new one has the log before it has applied it, as on a busy machine.
+    // The new node receives the log well before it applies it, as on a busy machine.
     hosts[first]
         .append(Append::SLOW)
         .await
@@ -80,7 +80,7 @@ async fn a_new_node_catches_up_by_a_snapshot() {
     );
     assert_eq!(status.cluster, Some(CLUSTER));
 
-    // It keeps what it was given.
+    // The node keeps the snapshot that it received.
     let stopped = hosts.pop().expect("two").stop().await;
     assert_eq!(
         files(&stopped.disk)
@@ -95,7 +95,8 @@ async fn a_new_node_catches_up_by_a_snapshot() {
     assert_eq!(hosts[1].append(200).await, Ok(201));
 }
 
-/// Found in CI: the engine was still at an older snapshot of its own, and passed over the one that was asked for.
+/// The engine ignores a snapshot request while it is still building an older snapshot, so the
+/// request must be repeated.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_snapshot_is_made_after_one_that_is_under_way() {
     let hosts = found(1, |_| ()).await;
@@ -146,7 +147,7 @@ async fn members_come_and_go_while_commands_flow() {
     third
         .wait_participation(|participation| *participation == Participation::Removed)
         .await;
-    // Nothing was done: who asked it may ask another.
+    // Nothing was done, so the client may try another node.
     let fault = third.append(1).await.expect_err("is removed");
     assert_eq!(fault.code, ErrorCode::NoLeader, "{fault}");
 
@@ -184,7 +185,7 @@ async fn the_leader_itself_can_be_removed() {
     let leading = leader(&hosts).await;
     let gone = hosts.remove(leading);
     hosts[0].append(1).await.expect("is committed");
-    // Asked of a follower; the answer may be lost with the leader, and then the command is repeated.
+    // Send the request to a follower. The response may be lost with the leader, so retry.
     insist(async || hosts[0].node.remove_member(NodeId(gone.id)).await).await;
     leader(&hosts).await;
     gone.wait_participation(|participation| *participation == Participation::Removed)
@@ -202,7 +203,7 @@ async fn a_removal_that_would_cost_the_majority_is_refused() {
     let silent = hosts.remove((leading + 1) % 3).stop().await;
     let leading = leader(&hosts).await;
     let (node, other) = (&hosts[leading].node, hosts[1 - leading].id);
-    // On a busy machine the leader may change meanwhile: then it is asked again.
+    // On a busy machine the leader may change meanwhile, so retry.
     let fault = loop {
         match node.remove_member(NodeId(other)).await {
             Err(fault) if fault.is_retryable() => {
@@ -215,9 +216,9 @@ async fn a_removal_that_would_cost_the_majority_is_refused() {
     let named = format!("node {} at {} does not vote", silent.id, silent.address);
     assert!(fault.message.contains(&named), "{fault}");
     assert_eq!(node.members().len(), 3);
-    // The cluster goes on.
+    // The cluster still commits.
     insist(async || hosts[leading].append(2).await.map(drop)).await;
-    // The one that does not vote can go.
+    // The node that does not vote can be removed.
     insist(async || node.remove_member(NodeId(silent.id)).await).await;
     assert_eq!(node.members().len(), 2);
 }
@@ -438,7 +439,8 @@ async fn a_node_that_lost_its_disk_is_filled_again() {
     assert_eq!(hosts[2].append(101).await, Ok(102));
 }
 
-/// A leader that was cut off does not know that it was deposed. The first voter that it reaches has forgotten the new one.
+/// A partitioned leader does not know that it was deposed. The first voter that it reaches has
+/// forgotten the new leader.
 #[tokio::test]
 async fn a_node_that_lost_its_disk_gives_no_majority_to_a_leader_that_was_deposed() {
     let mut hosts = found(3, |config| config.request_timeout = Duration::from_secs(2)).await;
@@ -467,7 +469,7 @@ async fn a_node_that_lost_its_disk_gives_no_majority_to_a_leader_that_was_depose
     insist(async || hosts[1].append(2).await.map(drop)).await;
     converge(&hosts).await;
     let mut values = hosts[2].values();
-    // What had no answer in time was said twice.
+    // A proposal that timed out was retried, and may appear twice.
     values.dedup();
     assert_eq!(values, [0, 1, 2]);
 }
@@ -495,7 +497,8 @@ async fn a_node_that_lost_its_disk_elects_nobody_who_lacks_what_it_had_acknowled
         .append(99)
         .await
         .expect_err("no leader may be elected");
-    // Unknown if the time ran out on the way to the leader of before. What counts is below: 99 is nowhere.
+    // The error is `Unknown` if the request to the former leader timed out. The real check is
+    // below: 99 is not committed.
     let is_refused = matches!(fault.code, ErrorCode::NoLeader | ErrorCode::Unknown);
     assert!(is_refused, "{fault}");
 

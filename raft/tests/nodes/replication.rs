@@ -1,4 +1,4 @@
-//! Electing, proposing from any node, reading, surviving stops and crashes.
+//! Elections, proposals from any node, reads, and recovery from stops and crashes.
 
 use crate::cluster::{Append, CLUSTER, Host, converge, eventually, found, leader};
 use holdfast_types::ErrorCode;
@@ -12,7 +12,7 @@ async fn any_node_proposes_and_reads() {
         let before = nth as u64 * 2;
         assert_eq!(host.append(before).await, Ok(before + 1));
         assert_eq!(host.append(before + 1).await, Ok(before + 2));
-        // Whatever any node acknowledged, every node now shows.
+        // Every node now shows everything that any node acknowledged.
         for reader in &hosts {
             let seen = reader.node.linearizable(|toy| toy.values.clone()).await;
             assert_eq!(seen, Ok((0..before + 2).collect()), "node {}", reader.id);
@@ -46,7 +46,7 @@ async fn batches_are_applied_in_order_from_any_node() {
         .into_iter()
         .enumerate()
     {
-        // More than one message takes.
+        // More commands than fit in one message.
         let base = round as u64 * 3000;
         let commands: Vec<Append> = (base..base + 2500).map(Append::new).collect();
         for (nth, outcome) in host
@@ -74,7 +74,7 @@ async fn a_stopped_leader_is_replaced_and_comes_back_from_its_disk() {
     }
     let leading = leader(&hosts).await;
     let stopped = hosts.remove(leading).stop().await;
-    // Clients wait for the next leader; nothing was handed over to the old one, so nothing is unknown.
+    // Clients wait for the next leader. Nothing was sent to the old one, so no outcome is unknown.
     assert_eq!(hosts[0].append(20).await, Ok(21));
     let host = stopped.start().await;
     hosts.push(host);
@@ -102,7 +102,7 @@ async fn what_was_acknowledged_survives_power_cuts_of_all_nodes() {
     let mut next = 0;
     for seed in 0..6 {
         leader(&hosts).await;
-        // The power goes while commands are in flight.
+        // The power fails while commands are in flight.
         let proposals: Vec<_> = (next..next + 60)
             .map(|value| {
                 let node = hosts[(value % 3) as usize].node.clone();
@@ -111,7 +111,7 @@ async fn what_was_acknowledged_survives_power_cuts_of_all_nodes() {
             .collect();
         next += 60;
         tokio::time::sleep(Duration::from_millis(10 + 7 * seed)).await;
-        // All disks at once, before anybody hears of it.
+        // Crash all disks at once, before any node notices.
         let killed = hosts.into_iter().map(|host| host.kill(seed));
         let stopped = futures::future::join_all(killed).await;
         for proposal in proposals {

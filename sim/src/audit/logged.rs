@@ -1,4 +1,4 @@
-//! Restores of the source whose history is a log: at the ends of layers, and at instants inside of them.
+//! Audits restores of the log-based source, at the ends of layers and at instants inside them.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres::layout::Lsn;
@@ -28,7 +28,7 @@ enum RestoreScope {
 }
 
 impl Audit<'_> {
-    /// Restores a chain of the source whose history is a log, and compares each member with what its log says.
+    /// Restores a chain of the log-based source, and compares each member with its log.
     pub(super) async fn restore_log(
         &mut self,
         chain: (&str, &str),
@@ -48,8 +48,9 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// The same as of an instant inside a layer with history. What the layer does not tell of then is refused by name, and the rest is restored table by
-    /// table. No member may have been read up to the instant.
+    /// Restores and compares an instant inside a layer with history. The restore must name the
+    /// tables that the layer cannot provide for that instant, and the rest are then restored as
+    /// tables. The instant may not be covered at all, if the members were not read that far.
     pub(super) async fn restore_log_inside(
         &mut self,
         chain: (&str, &str),
@@ -88,7 +89,7 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// Waits for a restore. Gives the tables that it is refused for, if it is.
+    /// Waits for a restore. Returns the tables that it was refused for, if any.
     async fn unknown_tables(
         &self,
         job: u64,
@@ -121,7 +122,7 @@ impl Audit<'_> {
         (name, format!("restore of {chain} as of {at}"))
     }
 
-    /// Asks for a restore; the inner error says that the instant is not covered.
+    /// Submits a restore. The inner error means that the instant is not covered.
     async fn submit_log_restore(
         &self,
         name: &str,
@@ -159,14 +160,15 @@ impl Audit<'_> {
         .await
     }
 
-    /// Compares what was restored on each member with what the source's log says of that position.
+    /// Compares each restored member with the source's log at the restored position.
     fn compare_log(&self, name: &str, what: &str) -> Result<(), Failure> {
         let tables = workload::tables(&self.script.config).iter();
         let tables = tables.map(|(_, name)| *name).collect();
         self.compare_servers(name, what, &tables, |_, restored| Lsn(restored.at))
     }
 
-    /// Compares some tables with what each server was at an instant, whatever the restore says of the position.
+    /// Compares some tables with each server's state at an instant, ignoring the position that the
+    /// restore reports.
     fn compare_log_at(
         &self,
         name: &str,
@@ -218,7 +220,7 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// Rows of the model's tables as bytes, by the tables' names.
+    /// Encodes the rows of the model's tables as bytes, keyed by table name.
     fn named(&self, rows: &ModelRows) -> DatabaseRows {
         let bytes = |(key, row): (&u64, &ModelRow)| {
             let mut value = row.balance.to_be_bytes().to_vec();

@@ -1,48 +1,49 @@
-//! What the driver of a run can do to its world.
+//! The fault actions that the driver can apply to the simulation.
 
 use std::time::Duration;
 
 use crate::store::StoreFaults;
 
-/// Something for the driver to do.
+/// An action for the driver to apply.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum FaultAction {
-    /// Kill a host; its disk loses what was not synced.
+    /// Kill a host. Its disk loses unsynced writes.
     Crash(String),
-    /// Kill a host and take its disk: it starts again with an empty one. Scripts only.
+    /// Kill a host and erase its disk. Scripts only.
     LoseDisk(String),
-    /// Start it again.
+    /// Restart a host.
     Bounce(String),
-    /// From now on nothing gets from the first host to the second.
+    /// Drop all messages from the first host to the second.
     Cut(String, String),
-    /// It does again.
+    /// Repair the link from the first host to the second.
     Mend(String, String),
-    /// A host's disk has nearly no room, or has room again.
+    /// Make a host's disk nearly full (`true`), or free it again.
     Full(String, bool),
-    /// A host's disk takes so long for everything; zero: it is as fast as any.
+    /// Set the latency of a host's disk. Zero restores normal speed.
     SlowDisk(String, Duration),
-    /// A host's wall clock is wrong by this many microseconds.
+    /// Skew a host's wall clock by this many microseconds.
     Skew(String, i64),
-    /// The store misbehaves like this.
+    /// Set the object store's faults.
     Store(StoreFaults),
-    /// What a host says and hears is held back.
+    /// Hold all traffic to and from a host.
     Hold(String),
-    /// It is delivered now.
+    /// Deliver a host's held traffic.
     Release(String),
-    /// A link's messages take up to so long.
+    /// Set the maximum latency of a link.
     Slow(String, String, Duration),
-    /// Part of a link's messages, in per mille, is lost.
+    /// Drop this share of a link's messages, in per mille.
     Lose(String, String, u32),
-    /// Part, in per mille, of the statements to servers whose history is a log loses its connection.
+    /// Drop the connection for this share of the statements to log-based servers, in per mille.
     LoseConnections(u32),
-    /// One of these servers, by its number, loses all its slots.
+    /// Drop all slots of the log-based server with this index.
     DropSlots(usize),
-    /// Kill whichever coordinator leads now, and start it again after a while. Scripts only.
+    /// Kill the current leader, and restart it after this time. Scripts only.
     CrashLeader(Duration),
-    /// Cut whichever coordinator leads now off from the others, for a while. Scripts only.
+    /// Cut the current leader off from the other coordinators for this time. Scripts only.
     CutLeader(Duration),
-    /// Take the disk of a coordinator that follows and is not cut off, and start it again after a while. Scripts only.
+    /// Erase the disk of a follower that is not cut off, and restart it after this time. Scripts
+    /// only.
     LoseFollowersDisk(Duration),
-    /// Hold back whatever the workers with leases say and hear, for a while. Scripts only.
+    /// Hold the traffic of the workers that have leases, for this time. Scripts only.
     HoldBusiestWorker(Duration),
 }

@@ -1,6 +1,6 @@
-//! Who may suffer what.
+//! The targets of faults.
 
-/// The hosts, by what they may suffer.
+/// The hosts, grouped by the faults that apply to them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Hosts {
     /// Coordinators.
@@ -9,8 +9,8 @@ pub(crate) struct Hosts {
     pub(crate) workers: Vec<String>,
     /// Members of sources.
     pub(crate) members: Vec<String>,
-    /// Everybody whose links may be cut, clients included.
+    /// All hosts whose links may be cut, including clients.
     pub(crate) all: Vec<String>,
-    /// Everybody in a locality, by locality.
+    /// The hosts of each locality.
     pub(crate) regions: Vec<Vec<String>>,
 }

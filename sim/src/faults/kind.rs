@@ -1,4 +1,4 @@
-//! Classes of drawn faults.
+//! Classes of random faults.
 
 /// A class of faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(super) enum FaultKind {
 }
 
 impl FaultKind {
-    /// How it is called where faults are counted.
+    /// Returns the name used in fault counts.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::CoordinatorCrash => "coordinator crash",

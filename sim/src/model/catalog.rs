@@ -1,4 +1,4 @@
-//! What a layer of a model member says.
+//! The catalog file of a model member's layer.
 
 use bytes::Bytes;
 use holdfast_postgres::changes::ChangePosition;
@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 
 use super::rows::DATABASE_OID;
 
-/// What the rows of a table are made of.
+/// The source of a table's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum TableContent {
-    /// Page ranges, without the rows that were touched.
+    /// Page ranges, minus the changed rows.
     Base,
-    /// What it was at the end of the layer before, without the rows that were touched.
+    /// The rows at the end of the previous layer, minus the changed rows.
     Continued,
-    /// These objects, in the place of all that is older.
+    /// A full copy that replaces all older data.
     Whole(Option<String>),
 }
 
@@ -32,49 +32,48 @@ pub(super) struct TableEntry {
     pub(super) definition: u32,
 }
 
-/// A layer of a member.
+/// One member's layer.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Catalog {
-    /// Where the window begins, inclusive.
+    /// The start of the window, inclusive.
     pub(super) start: Lsn,
-    /// Where it ends, exclusive.
+    /// The end of the window, exclusive.
     pub(super) end: Lsn,
-    /// The same by the clock.
+    /// The wall time of `end`.
     pub(super) ended_at: Timestamp,
-    /// Its tables.
     pub(super) tables: BTreeMap<Oid, TableEntry>,
-    /// Objects of rows that changed in the window, as of its end.
+    /// The objects that contain the changed rows, as of the window's end.
     pub(super) rows: Vec<String>,
-    /// Every change of the window, where it is kept.
+    /// Every change in the window, if history is kept.
     pub(super) history: Option<Versions>,
 }
 
-/// Every change of a window.
+/// Every change in a window.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Versions {
-    /// Objects of all versions of rows.
+    /// The objects that contain all row versions.
     pub(super) objects: Vec<String>,
-    /// When tables were emptied.
+    /// The positions at which tables were truncated.
     pub(super) truncations: Vec<(Oid, ChangePosition)>,
-    /// When each transaction was committed.
+    /// The commit time of each transaction.
     pub(super) times: Vec<(Lsn, Timestamp)>,
 }
 
-/// What was planned for the database.
+/// The plan for the database.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct DatabasePlan {
-    /// Where the window begins, inclusive.
+    /// The start of the window, inclusive.
     pub(super) start: Lsn,
-    /// Whether a layer comes before.
+    /// Whether the layer has a parent.
     pub(super) continues: bool,
 }
 
-/// The bytes of something.
+/// Encodes a value as JSON.
 pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Fault> {
     serde_json::to_vec(value).map_err(|error| Fault::new(ErrorCode::Internal, error.to_string()))
 }
 
-/// Something from its bytes.
+/// Decodes a value from JSON.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
     serde_json::from_slice(bytes).map_err(|error| {
         Fault::new(
@@ -84,12 +83,12 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
     })
 }
 
-/// The number of a table for everybody else; that of the database itself for [`Oid`] zero.
+/// Returns a table's relation id. [`Oid`] zero stands for the database itself.
 pub(super) fn relation_id(oid: Oid) -> RelationId {
     RelationId(u64::from(DATABASE_OID.0) << 32 | u64::from(oid.0))
 }
 
-/// The last position before one.
+/// Returns the last position before `end`.
 pub(super) fn last_before(end: Lsn) -> Position {
     Position::Lsn(holdfast_types::Lsn {
         lsn: end.0.saturating_sub(1),
@@ -97,7 +96,7 @@ pub(super) fn last_before(end: Lsn) -> Position {
     })
 }
 
-/// A relation of the member.
+/// Builds a relation of the member.
 pub(super) fn relation(oid: Oid, name: TableName, since: Lsn, definition: Vec<u8>) -> Relation {
     Relation {
         id: relation_id(oid),
@@ -109,7 +108,7 @@ pub(super) fn relation(oid: Oid, name: TableName, since: Lsn, definition: Vec<u8
 }
 
 impl Catalog {
-    /// Where it ended.
+    /// Returns the layer's end position and time.
     pub(super) fn settled(&self) -> MemberEnd {
         MemberEnd {
             position: last_before(self.end),
@@ -117,7 +116,7 @@ impl Catalog {
         }
     }
 
-    /// Whether all of it lies before an instant, or a position of the log.
+    /// Whether the whole layer precedes `as_of`, which is a time or a log position.
     pub(super) fn is_whole_at(&self, as_of: Option<Position>) -> bool {
         match as_of {
             Some(Position::Hlc(at)) => self.ended_at <= at.wall,
@@ -126,7 +125,8 @@ impl Catalog {
         }
     }
 
-    /// Where the first commit is that lies after an instant or a position inside of it; nothing if it keeps no history.
+    /// Returns the LSN of the first commit after `as_of`, a time or position inside the layer.
+    /// Returns `None` if the layer has no history.
     pub(super) fn commit_after(&self, as_of: Option<Position>) -> Option<Lsn> {
         let versions = self.history.as_ref()?;
         Some(match as_of {
@@ -140,7 +140,7 @@ impl Catalog {
         })
     }
 
-    /// From an object.
+    /// Decodes a catalog file.
     pub(super) fn of(bytes: &Bytes) -> Result<Self, Fault> {
         decode(bytes)
     }

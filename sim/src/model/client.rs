@@ -1,4 +1,4 @@
-//! What a worker has of a server: the contract for databases whose history is a log.
+//! A worker's client of a model server. It implements the contract for log-based sources.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -26,14 +26,14 @@ use super::settle::settle;
 use crate::bank::DATABASE;
 use crate::mutant::Mutant;
 
-/// Pages of a part.
+/// Pages per part.
 const PART_PAGES: u32 = 3;
-/// Parts of a span.
+/// Parts per span.
 const SPAN_PARTS: u32 = 3;
-/// How long a hold waits for transactions that are not seen yet.
+/// The maximum time that a hold waits for transactions to become visible.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
-/// Makes clients of members of both kinds.
+/// Creates clients for both kinds of members.
 #[derive(Debug)]
 pub(crate) struct ModelFactory {
     mvcc: MvccFactory,
@@ -43,7 +43,7 @@ pub(crate) struct ModelFactory {
 }
 
 impl ModelFactory {
-    /// For one life of a worker; servers are known by their addresses.
+    /// Creates a factory for one worker process. `servers` is keyed by address.
     pub(crate) fn new(
         env: Env,
         servers: BTreeMap<String, ModelServer>,
@@ -98,23 +98,23 @@ fn page(bound: &Bytes) -> Option<u32> {
     bound.first_chunk().map(|bytes| u32::from_be_bytes(*bytes))
 }
 
-/// The table of the database that has this name there.
+/// Returns the table's name, qualified with the database.
 pub(super) fn table_name(layout: &Layout) -> Result<TableName, Fault> {
     format!("{DATABASE}.{}.{}", layout.schema, layout.name).parse()
 }
 
-/// How many columns a row has.
+/// Returns the number of columns in a row.
 pub(super) fn columns(layout: &Layout) -> u16 {
     u16::try_from(layout.columns.len()).unwrap_or(u16::MAX)
 }
 
 impl ModelClient {
-    /// Whether this world breaks that promise.
+    /// Whether `mutant` is active in this run.
     pub(super) fn is(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
 
-    /// The log from `start` on must be there.
+    /// Checks that the hold still retains the log from `start`.
     pub(super) fn verify(
         &self,
         hold: HoldId,
@@ -123,7 +123,7 @@ impl ModelClient {
         match self.server.slot(hold) {
             Some(slot) if slot.confirmed <= start => Ok(()),
             Some(slot) => {
-                // Nobody but the coordinators moves a slot, and they do when a layer that ends there is committed.
+                // Only the coordinators advance a slot, and only to the end of a committed layer.
                 let seen = format!(
                     "hold {hold} was moved to {} and is needed from {start}",
                     slot.confirmed
@@ -152,7 +152,7 @@ impl ModelClient {
         })
     }
 
-    /// Cuts a table; the last span is open, as tables grow.
+    /// Splits a table into spans. The last span is open-ended because tables grow.
     fn cut(&self, layout: &Layout) -> Vec<(KeyRange, ByteCount)> {
         let pages = self.server.pages(layout.oid);
         let step = (PART_PAGES * SPAN_PARTS) as usize;
@@ -187,7 +187,8 @@ impl LoggedSource for ModelClient {
             return Ok(vec![self.settling(parent.end, true)?]);
         }
         let (slot, unseen) = self.server.make_slot(backup.hold);
-        // What was in the log before the slot, and was not seen yet, would be in neither.
+        // A transaction that was logged before the slot but is not yet visible would be in neither
+        // the base copy nor the change log.
         let mut waited = Duration::ZERO;
         while !self.is(Mutant::HoldDoesNotWait) && !self.server.unseen().is_disjoint(&unseen) {
             if waited > LONGEST_WAIT {
@@ -226,7 +227,7 @@ impl LoggedSource for ModelClient {
         let last = page(&range.end);
         loop {
             self.server.gate().await?;
-            // The last part of an open span is open as well.
+            // The last part of an open-ended span is also open-ended.
             let is_last = match last {
                 Some(last) => start + PART_PAGES >= last,
                 None => start + PART_PAGES >= self.server.pages(layout.oid),
@@ -238,7 +239,8 @@ impl LoggedSource for ModelClient {
             };
             let rows = self.server.read_pages(&layout, start, end)?;
             let Some(rows) = rows else {
-                // Nothing of it counts: it is read whole when the backup settles, or a truncation explains it.
+                // The base copy is invalid. Settling copies the table in full, unless a truncation
+                // explains the change.
                 return layer_writer.advance(None, ByteCount(0)).await;
             };
             let mut bytes = Vec::new();
@@ -272,7 +274,7 @@ impl LoggedSource for ModelClient {
     async fn advance_hold(&self, hold: HoldId, to: Position) -> Result<(), Fault> {
         self.server.gate().await?;
         if let Position::Lsn(to) = to {
-            // The position is the last one of the layer: the window after it begins with the next.
+            // `to` is the layer's last position. The next window starts one position later.
             self.server
                 .confirm(hold, holdfast_postgres::layout::Lsn(to.lsn + 1));
         }
@@ -378,12 +380,12 @@ impl LoggedSource for ModelClient {
     }
 }
 
-/// A generator whose numbers follow from the process's entropy.
+/// Returns a random number generator seeded from the process's entropy.
 pub(super) fn generator(env: &Env) -> StdRng {
     StdRng::seed_from_u64(env.entropy.next_u64())
 }
 
-/// A directory of a fold's own.
+/// Creates a scratch directory for one fold.
 pub(super) fn room(env: &Env) -> Result<String, Fault> {
     let path = format!("fold-{:016x}", generator(env).random::<u64>());
     env.disk

@@ -1,4 +1,4 @@
-//! A table's rows, on the pages of its file.
+//! A table's rows, stored in pages.
 
 use holdfast_postgres::layout::{Column, FileNode, Layout};
 use holdfast_postgres::tuple::Tuple;
@@ -8,21 +8,21 @@ use rand::rngs::StdRng;
 
 use super::rows::{COLUMNS, ModelRow, extra_column, tuple};
 
-/// Rows of a page.
+/// Rows per page.
 const PAGE_ROWS: usize = 8;
 
-/// A table's file, as readers see it now.
+/// A table's file, as currently visible to readers.
 #[derive(Debug, Clone)]
 pub(super) struct Heap {
-    /// The table's form and names.
+    /// The table's columns and names.
     pub(super) layout: Layout,
-    /// The transaction that gave it its file.
+    /// The transaction that created the table's file.
     pub(super) file_xid: u32,
     pages: Vec<Vec<(u64, ModelRow)>>,
 }
 
 impl Heap {
-    /// An empty one.
+    /// Creates an empty heap.
     pub(super) fn new(layout: Layout) -> Self {
         Self {
             layout,
@@ -31,12 +31,11 @@ impl Heap {
         }
     }
 
-    /// How many pages it has.
     pub(super) fn page_count(&self) -> usize {
         self.pages.len()
     }
 
-    /// The rows of some pages in the columns that were planned; `None` if one of these is gone.
+    /// Reads the planned columns of a page range. Returns `None` if one of the columns was dropped.
     pub(super) fn read(
         &self,
         planned: &Layout,
@@ -63,8 +62,8 @@ impl Heap {
         .map(Some)
     }
 
-    /// Writes a new version of a row: on any page that has room, or on a new one. With `keeps` the big value is that of the old version.
-    /// Whether the row moved to another page.
+    /// Writes a new row version to any page with free space, or to a new page. With `keeps`, the
+    /// row retains its old large value. Returns whether the row moved to another page.
     pub(super) fn put(
         &mut self,
         (old_key, key): (u64, u64),
@@ -93,7 +92,7 @@ impl Heap {
         home.is_some_and(|home| home != place)
     }
 
-    /// Takes a row away; gives it, and the page that it was on.
+    /// Removes a row. Returns its page and the row.
     pub(super) fn take(&mut self, key: u64) -> Option<(usize, ModelRow)> {
         self.pages
             .iter_mut()
@@ -104,7 +103,7 @@ impl Heap {
             })
     }
 
-    /// Gives the table another file, with the same rows or without any.
+    /// Moves the table to a new file, with or without its rows.
     pub(super) fn replace_file(&mut self, file: FileNode, xid: u32, keeps_rows: bool) {
         self.layout.file_node = file;
         self.file_xid = xid;
@@ -123,7 +122,7 @@ impl Heap {
         self.rows_mut().for_each(|row| row.extra.push(value));
     }
 
-    /// Takes the last column that was added away, if there is one.
+    /// Drops the last added column, if any.
     pub(super) fn drop_column(&mut self) {
         if self.layout.columns.len() > COLUMNS {
             self.layout.columns.pop();

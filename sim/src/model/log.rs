@@ -1,4 +1,4 @@
-//! The log: transactions, what they do, and what a slot gives of them.
+//! The model's log: transactions, their writes, and the events that a slot decodes from them.
 
 use holdfast_postgres::changes::{ChangePosition, Event, RowChange, Transaction, Truncation};
 use holdfast_postgres::layout::{Layout, Lsn, Oid};
@@ -8,51 +8,53 @@ use std::sync::Arc;
 
 use super::rows::{COLUMNS, ModelRow, ModelRows, extra_column, key, tuple};
 
-/// What a transaction does to one row or table.
+/// A transaction's change to one row or table.
 #[derive(Debug, Clone)]
 pub(crate) enum Write {
-    /// The row is there with this content. With `None` as its big value that is as it was, and is not logged.
+    /// Inserts or updates a row. If `ballast` is `None`, the large value is unchanged and not
+    /// logged.
     Put {
         /// The table.
         table: Oid,
-        /// Its key from now on.
+        /// The new key.
         key: u64,
-        /// The key it had, if that was another one.
+        /// The previous key, if it changed.
         old_key: Option<u64>,
-        /// What it holds.
+        /// The account balance.
         balance: u64,
-        /// The big value, if it is written.
+        /// The large value, if it is written.
         ballast: Option<Vec<u8>>,
-        /// What is in columns that were added. The server fills it: how many there are is known when it commits.
+        /// The values of added columns. The server fills them in, because their number is only
+        /// known at commit.
         extra: Vec<u64>,
     },
-    /// The row is gone.
+    /// Deletes a row.
     Delete {
         /// The table.
         table: Oid,
-        /// Its key.
+        /// The row's key.
         key: u64,
     },
-    /// All rows are gone, and the table has another file.
+    /// Removes all rows and gives the table a new file.
     Truncate {
         /// The table.
         table: Oid,
     },
-    /// The table is written anew into another file, with the same rows. The log does not say so.
+    /// Rewrites the table into a new file with the same rows. This is not logged.
     Rewrite {
         /// The table.
         table: Oid,
     },
-    /// The table has one more column, with this value in every row. No row is written.
+    /// Adds a column with this value in every row, without writing any row.
     AddColumn {
         /// The table.
         table: Oid,
-        /// Its number, which the server gives.
+        /// The column number, assigned by the server.
         attnum: i16,
-        /// What is in it.
+        /// The column's value in existing rows.
         value: u64,
     },
-    /// The table loses the last column that was added, if there is one.
+    /// Drops the last added column, if any.
     DropColumn {
         /// The table.
         table: Oid,
@@ -69,7 +71,7 @@ pub(super) struct LogRecord {
 }
 
 impl Write {
-    /// The table that it is about.
+    /// Returns the affected table.
     pub(super) fn table(&self) -> Oid {
         match self {
             Self::Put { table, .. }
@@ -81,7 +83,7 @@ impl Write {
         }
     }
 
-    /// Whether a table's definition is another one afterwards, or was for a while.
+    /// Whether this write changes the definition of table `oid`, even if only temporarily.
     pub(super) fn defines(&self, oid: Oid) -> bool {
         matches!(self, Self::AddColumn { table, .. } | Self::DropColumn { table } if *table == oid)
     }
@@ -94,7 +96,7 @@ impl Write {
 /// The numbers of the columns that were added to each table.
 pub(super) type Columns = BTreeMap<Oid, Vec<i16>>;
 
-/// Follows what a write does to the columns.
+/// Applies a write's column changes to `columns`.
 pub(super) fn note_columns(columns: &mut Columns, write: &Write) {
     match write {
         Write::AddColumn { table, attnum, .. } => columns.entry(*table).or_default().push(*attnum),
@@ -103,7 +105,7 @@ pub(super) fn note_columns(columns: &mut Columns, write: &Write) {
     }
 }
 
-/// Gives a layout these added columns.
+/// Sets the added columns of a layout.
 pub(super) fn set_columns(layout: &mut Layout, added: Option<&Vec<i16>>) {
     layout.columns.truncate(COLUMNS);
     let added = added.into_iter().flatten();
@@ -112,7 +114,7 @@ pub(super) fn set_columns(layout: &mut Layout, added: Option<&Vec<i16>>) {
         .extend(added.map(|attnum| extra_column(*attnum)));
 }
 
-/// Does to rows what a write says.
+/// Applies a write to `rows`.
 pub(super) fn apply(rows: &mut ModelRows, write: &Write) {
     match write {
         Write::Put {
@@ -152,8 +154,9 @@ pub(super) fn apply(rows: &mut ModelRows, write: &Write) {
 }
 
 impl LogRecord {
-    /// What the log says of it: nothing of tables that are not planned, and nothing at all if that is all. Changes of a table in another form than
-    /// planned are left out, and that is said.
+    /// Appends the transaction's decoded events. Unplanned tables are skipped, and so is a
+    /// transaction that affects only those. If a table's columns differ from the plan, its changes
+    /// become `Reshaped` events.
     pub(super) fn events(
         &self,
         events: &mut Vec<Event>,

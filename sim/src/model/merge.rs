@@ -1,4 +1,5 @@
-//! A restore: layers merged by the production fold, the newest first, and the last of them perhaps only up to a commit inside of it.
+//! The model's restore. The production fold merges the layers, newest first. The last layer may be
+//! applied only up to a commit inside it.
 
 use futures::StreamExt;
 use holdfast_postgres::changes::{Event, Truncation};
@@ -17,24 +18,24 @@ use super::settle::read_row;
 use crate::bank::DATABASE;
 use crate::mutant::Mutant;
 
-/// Memory of a fold: little, so that it writes runs.
+/// The memory limit of a fold, in bytes. It is small, so that the fold spills to disk.
 const MEMORY: usize = 8 * 1024;
 
-/// What an error begins with that names the tables which a layer has only as of its end.
+/// The prefix of the error that lists the tables that a layer has only as of its end.
 pub(crate) const UNKNOWN: &str = "the layer does not tell what these tables were then: ";
 
 /// The layers that a restore needs.
 #[derive(Debug)]
 pub(super) struct RestoreLayers {
     catalogs: Vec<Catalog>,
-    /// Before which position of the last layer the restore ends, if that is not its end.
+    /// The exclusive end of the restore, if it lies inside the last layer.
     upto: Option<Lsn>,
     database: String,
     target: Target,
 }
 
 impl RestoreLayers {
-    /// Reads catalogs up to the one in which what is asked for lies.
+    /// Reads the catalog files up to the layer that contains the restore point.
     pub(super) async fn read(
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
@@ -78,7 +79,8 @@ impl RestoreLayers {
         Ok(chain)
     }
 
-    /// Tables that a layer has only as of its end cannot be restored inside of it: the error names them.
+    /// Rejects a restore point inside a layer that has some tables only as of its end. The error
+    /// names these tables.
     fn check(&self) -> Result<(), Fault> {
         if self.catalogs.is_empty() {
             return Err(Fault::new(ErrorCode::NotFound, "no layer ends by then"));
@@ -96,7 +98,7 @@ impl RestoreLayers {
         ))
     }
 
-    /// What is restored of the last layer.
+    /// Returns the last layer's tables that the restore covers.
     fn entries(&self) -> impl Iterator<Item = &TableEntry> {
         let last = self.catalogs.last().into_iter();
         let entries = last.flat_map(|catalog| catalog.tables.values());
@@ -106,23 +108,23 @@ impl RestoreLayers {
         })
     }
 
-    /// What the database is called from now on.
+    /// Returns the name of the restored database.
     pub(super) fn database(&self) -> &str {
         &self.database
     }
 
-    /// The position that is restored.
+    /// Returns the position that is restored.
     pub(super) fn end(&self) -> Lsn {
         let end = self.catalogs.last().map(|catalog| catalog.end);
         self.upto.or(end).unwrap_or(Lsn::ZERO)
     }
 
-    /// The tables at that position.
+    /// Returns the tables at the restored position.
     pub(super) fn tables(&self) -> impl Iterator<Item = &Layout> {
         self.entries().map(|entry| &entry.layout)
     }
 
-    /// Where the restore ends inside a layer, if it does.
+    /// Returns the layer's history and the restore point, if the restore ends inside this layer.
     fn history_of(&self, layer: usize) -> Option<(&Versions, Lsn)> {
         let versions = self.catalogs.get(layer)?.history.as_ref()?;
         let upto = self.upto.filter(|_| layer + 1 == self.catalogs.len())?;
@@ -130,14 +132,14 @@ impl RestoreLayers {
     }
 }
 
-/// What the layers say of one table.
+/// One table's data, gathered from all layers.
 struct Parts {
     changed: NetChanges,
-    /// Objects with rows that count unless they were touched, each with its layer.
+    /// The base objects, each with its layer. Their rows are valid unless changed later.
     bases: Vec<(usize, String)>,
 }
 
-/// The rows of a table.
+/// Returns the restored rows of a table.
 pub(super) async fn load(
     client: &ModelClient,
     chain: &RestoreLayers,
@@ -174,7 +176,7 @@ pub(super) async fn load(
     }
     let mut entries = changed.rows();
     while let Some(entry) = entries.next_entry()? {
-        // One that lacks values comes with the row of the base that has them.
+        // An incomplete row was already emitted with the base row that supplies its missing values.
         if let Op::Put {
             row: values,
             origin: None,
@@ -187,7 +189,7 @@ pub(super) async fn load(
     Ok(rows)
 }
 
-/// Reads what the layers say of a table, from the newest to the oldest, until one does not need what is older.
+/// Reads a table from the layers, newest first, and stops at a layer that replaces all older data.
 async fn gather(
     client: &ModelClient,
     chain: &RestoreLayers,
@@ -259,7 +261,8 @@ async fn gather(
     Ok(Parts { changed, bases })
 }
 
-/// A state inside a layer, over the changes of the layers before it. Rows that still lack values say which row of the base has them.
+/// Applies a state inside a layer on top of the changes from earlier layers. Rows that are still
+/// incomplete refer to the base row that has their missing values.
 fn over(
     client: &ModelClient,
     older: NetChanges,
@@ -289,7 +292,7 @@ fn over(
     fold.finish()
 }
 
-/// Rows that lack values, by the key of the row of the base that has them.
+/// Returns the incomplete rows, keyed by the base row that has their missing values.
 fn heirs(client: &ModelClient, changed: &NetChanges) -> Result<ChangedKeys, Fault> {
     let disk = Arc::clone(&client.env.disk);
     let mut fold = Fold::new(KeepVersions::Last, disk, &room(&client.env)?, MEMORY);

@@ -1,4 +1,4 @@
-//! Rows and tables of the model, in the forms of production code.
+//! The model's rows and tables, in the types of production code.
 
 use holdfast_postgres::key::Key;
 use holdfast_postgres::layout::{Column, FileNode, Handling, Layout, Oid, WholeReason};
@@ -6,14 +6,14 @@ use holdfast_postgres::tuple::{Field, Tuple};
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
-/// A row: what it holds, and the big value that updates need not log.
+/// A row, including a large value that updates need not log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ModelRow {
-    /// What the account holds.
+    /// The account balance.
     pub(crate) balance: u64,
-    /// The big value.
+    /// The large value.
     pub(crate) ballast: Vec<u8>,
-    /// What is in columns that were added later, in their order.
+    /// The values of added columns, in column order.
     pub(crate) extra: Vec<u64>,
 }
 
@@ -33,18 +33,19 @@ fn column(attnum: i16, name: &str, type_oid: u32, type_name: &str) -> Column {
     }
 }
 
-/// The table without a key, as far as the server says: the model knows its rows apart.
+/// The table that the server reports as having no key. The model still identifies its rows
+/// internally.
 pub(crate) const NOTES: Oid = Oid(16_403);
 
-/// The number of the database in which all tables are.
+/// The OID of the database that contains all tables.
 pub(crate) const DATABASE_OID: Oid = Oid(16_384);
 
-/// The key of a row.
+/// Encodes a row's key.
 pub(crate) fn key(number: u64) -> Result<Key, Fault> {
     Key::join(&[Some(&number.to_be_bytes())])
 }
 
-/// A row as the log or a page has it.
+/// Encodes a row as it appears in the log or on a page.
 pub(crate) fn tuple(
     number: u64,
     balance: u64,
@@ -62,7 +63,7 @@ pub(crate) fn tuple(
     Tuple::build(fields.into_iter())
 }
 
-/// A whole row from a tuple.
+/// Decodes a complete tuple into its key and row.
 pub(crate) fn row(tuple: &Tuple) -> Result<(u64, ModelRow), Fault> {
     let fields: Vec<_> = tuple.fields().collect();
     let number = |bytes: &[u8]| bytes.first_chunk().map(|bytes| u64::from_be_bytes(*bytes));
@@ -99,15 +100,16 @@ fn malformed() -> Fault {
     Fault::new(ErrorCode::Corrupted, "a row is not one of the model's")
 }
 
-/// Columns that every table has for good.
+/// The number of permanent columns in every table.
 pub(super) const COLUMNS: usize = 3;
 
-/// A column that is added later.
+/// Builds an added column.
 pub(super) fn extra_column(attnum: i16) -> Column {
     column(attnum, &format!("extra_{attnum}"), 20, "bigint")
 }
 
-/// How a table is made. What the log says is by key, so that it has nothing of a table without one.
+/// Builds a table's initial layout. The log identifies rows by key, so it omits a table without
+/// one.
 pub(super) fn layout(oid: Oid, name: &str) -> Layout {
     let handling = match oid {
         NOTES => Handling::Whole(WholeReason::NoKey),

@@ -1,4 +1,4 @@
-//! The server: tables, a log of transactions, slots, and the databases that restores make.
+//! The model server: tables, a transaction log, slots and restored databases.
 
 mod state;
 
@@ -20,29 +20,29 @@ use crate::trace;
 /// A replication slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Slot {
-    /// Where the log that it has begins.
+    /// The start of the log that the slot retains.
     pub(crate) confirmed: Lsn,
 }
 
-/// A database that restores make.
+/// A database that a restore creates.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ModelDatabase {
-    /// What was loaded, by table.
+    /// The loaded rows, by table.
     pub(crate) rows: ModelRows,
-    /// The position of the source that it is.
+    /// The source position that was restored.
     pub(crate) at: u64,
-    /// Whether applications see it.
+    /// Whether the database is visible to applications.
     pub(crate) is_published: bool,
-    /// The job.
+    /// The restore job.
     pub(crate) job: u64,
 }
 
-/// A server. Clones share it; it outlives every process that uses it.
+/// A model server. Clones share its state, which outlives every process that uses it.
 #[derive(Debug, Clone)]
 pub(crate) struct ModelServer(Arc<Mutex<ServerState>>);
 
 impl ModelServer {
-    /// A server with these empty tables.
+    /// Creates a server with these empty tables.
     pub(crate) fn new(seed: u64, tables: &[(Oid, &str)]) -> Self {
         Self(Arc::new(Mutex::new(ServerState::new(seed, tables))))
     }
@@ -53,7 +53,7 @@ impl ModelServer {
         state
     }
 
-    /// What a statement goes through: it takes a while, and the connection may be lost.
+    /// Simulates a statement's round trip: waits, and may drop the connection.
     pub(crate) async fn gate(&self) -> Result<(), Fault> {
         let (delay, is_lost) = {
             let mut state = self.lock();
@@ -70,22 +70,23 @@ impl ModelServer {
         }
     }
 
-    /// Part of the statements whose connection is lost from now on.
+    /// Sets the fraction of statements that lose their connection.
     pub(crate) fn lose_connections(&self, part: f64) {
         self.lock().connection_loss = part;
     }
 
-    /// Commits a transaction: it is in the log now, and seen a little later.
+    /// Commits a transaction. It is logged immediately and becomes visible a little later.
     pub(crate) fn commit(&self, writes: Vec<Write>) {
         self.lock().commit(writes, trace::now());
     }
 
-    /// Tables as an application sees them now: what is committed and not seen yet counts, for its rows are locked.
+    /// Returns the tables as a writer sees them. Commits that are not yet visible are included,
+    /// because their rows are locked.
     pub(crate) fn present(&self) -> Arc<ModelRows> {
         Arc::clone(&self.lock().present)
     }
 
-    /// Tables after all commits before a position.
+    /// Returns the tables after all commits before `end`.
     pub(crate) fn at(&self, end: Lsn) -> ModelRows {
         let state = self.lock();
         let mut rows: ModelRows = state
@@ -101,7 +102,8 @@ impl ModelServer {
         rows
     }
 
-    /// The layout and the transaction of each table's file, as a snapshot at this position shows them.
+    /// Returns each table's layout, and the transaction that created its file, in a snapshot at
+    /// `end`.
     pub(crate) fn layouts_at(&self, end: Lsn) -> BTreeMap<Oid, (Layout, u32)> {
         let state = self.lock();
         let mut layouts: BTreeMap<_, _> = state
@@ -109,7 +111,7 @@ impl ModelServer {
             .iter()
             .map(|(oid, heap)| (*oid, (heap.layout.clone(), heap.file_xid)))
             .collect();
-        // Files are numbered by the transaction that made them: go back to the last one before the position.
+        // A file is numbered by the transaction that created it. Find the last one before `end`.
         let columns = state.columns_at(end);
         for (oid, (layout, xid)) in &mut layouts {
             set_columns(layout, columns.get(oid));
@@ -123,7 +125,7 @@ impl ModelServer {
         layouts
     }
 
-    /// The transaction that last changed each table's definition before a position.
+    /// Returns the transaction that last changed each table's definition before `end`.
     pub(crate) fn definitions_at(&self, end: Lsn) -> BTreeMap<Oid, u32> {
         let state = self.lock();
         let last = |oid: &Oid| {
@@ -136,14 +138,15 @@ impl ModelServer {
         state.heaps.keys().map(last).collect()
     }
 
-    /// Where the first commit lies that came after an instant, whatever it changed.
+    /// Returns the LSN of the first commit after `instant`, on any table.
     pub(crate) fn first_after(&self, instant: Timestamp) -> Lsn {
         let state = self.lock();
         let later = state.log.iter().find(|logged| logged.time > instant);
         later.map_or(state.end, |logged| logged.commit)
     }
 
-    /// Whether a table has another file now than a snapshot at this position shows: then that snapshot sees none of its rows.
+    /// Whether a table got a new file at or after `end`. If so, a snapshot at `end` sees none of
+    /// its rows.
     pub(crate) fn is_emptied_since(&self, table: Oid, end: Lsn) -> bool {
         let state = self.lock();
         state
@@ -153,7 +156,7 @@ impl ModelServer {
             .any(|logged| logged.writes.iter().any(|write| write.makes_file(table)))
     }
 
-    /// The layouts as they are now.
+    /// Returns the current layouts.
     pub(crate) fn layouts(&self) -> Vec<Layout> {
         let state = self.lock();
         state
@@ -163,14 +166,15 @@ impl ModelServer {
             .collect()
     }
 
-    /// How many pages a table has.
+    /// Returns a table's page count.
     pub(crate) fn pages(&self, table: Oid) -> u32 {
         let state = self.lock();
         let pages = state.heaps.get(&table).map_or(0, Heap::page_count);
         u32::try_from(pages).unwrap_or(u32::MAX)
     }
 
-    /// The rows of some pages as they are seen now, in the columns that were planned; nothing if the table has another file, or one of them is gone.
+    /// Reads the planned columns of a page range, as currently visible. Returns `None` if the table
+    /// has a new file or a planned column was dropped.
     pub(crate) fn read_pages(
         &self,
         planned: &Layout,
@@ -185,7 +189,8 @@ impl ModelServer {
         }
     }
 
-    /// Makes a slot, or finds it, and gives its confirmed position and the transactions that are not seen yet.
+    /// Creates a slot if it does not exist. Returns the slot and the committed transactions that
+    /// are not yet visible.
     pub(crate) fn make_slot(&self, hold: HoldId) -> (Slot, BTreeSet<u32>) {
         let mut state = self.lock();
         let confirmed = state.end;
@@ -193,17 +198,17 @@ impl ModelServer {
         (slot, state.unseen())
     }
 
-    /// Transactions that are committed and not seen yet.
+    /// Returns the committed transactions that are not yet visible.
     pub(crate) fn unseen(&self) -> BTreeSet<u32> {
         self.lock().unseen()
     }
 
-    /// The slot of a hold.
+    /// Returns the slot of a hold.
     pub(crate) fn slot(&self, hold: HoldId) -> Option<Slot> {
         self.lock().slots.get(&hold).copied()
     }
 
-    /// Lets log go.
+    /// Advances a slot, which releases the log before `to`.
     pub(crate) fn confirm(&self, hold: HoldId, to: Lsn) {
         if let Some(slot) = self.lock().slots.get_mut(&hold) {
             slot.confirmed = slot.confirmed.max(to);
@@ -215,13 +220,13 @@ impl ModelServer {
         self.lock().slots.remove(&hold);
     }
 
-    /// The end of the log.
+    /// Returns the end of the log.
     pub(crate) fn end(&self) -> Lsn {
         self.lock().end
     }
 
-    /// What was committed in a window, as a slot gives it: what was confirmed is left out, without a word. Changes of a table that has another form
-    /// than planned are left out too, and that is said.
+    /// Decodes the commits in a window. Like a real slot, it silently omits confirmed log. If a
+    /// table's columns differ from the plan, its changes become `Reshaped` events.
     pub(crate) fn changes(
         &self,
         hold: HoldId,
@@ -248,7 +253,7 @@ impl ModelServer {
         Ok(events)
     }
 
-    /// Works on a database that a restore makes.
+    /// Runs `work` on a restored database, creating it if necessary.
     pub(crate) fn with_database<T>(
         &self,
         name: &str,
@@ -257,12 +262,12 @@ impl ModelServer {
         work(self.lock().databases.entry(name.to_owned()).or_default())
     }
 
-    /// A database that was restored.
+    /// Returns a restored database.
     pub(crate) fn database(&self, name: &str) -> Option<ModelDatabase> {
         self.lock().databases.get(name).cloned()
     }
 
-    /// Undoes what a job restored, unless it is published.
+    /// Drops the unpublished databases of a restore job.
     pub(crate) fn discard(&self, job: JobId) {
         let mut state = self.lock();
         state
@@ -270,7 +275,7 @@ impl ModelServer {
             .retain(|_, database| database.is_published || database.job != job.0);
     }
 
-    /// Publishes what a job restored.
+    /// Publishes the databases of a restore job.
     pub(crate) fn publish(&self, job: JobId) {
         for database in self.lock().databases.values_mut() {
             database.is_published |= database.job == job.0;
@@ -284,7 +289,7 @@ impl ModelServer {
         state.lost_slots = true;
     }
 
-    /// Notes that something happened that may not, unless slots were lost.
+    /// Records an invariant violation, unless slots were lost.
     pub(crate) fn violated(&self, what: String) {
         let mut state = self.lock();
         if !state.lost_slots {
@@ -292,12 +297,12 @@ impl ModelServer {
         }
     }
 
-    /// What may not happen, if it did.
+    /// Returns the first recorded violation.
     pub(crate) fn violation(&self) -> Option<String> {
         self.lock().violation.clone()
     }
 
-    /// Rows that moved to another page.
+    /// Returns the number of rows that moved to another page.
     pub(crate) fn moves(&self) -> u64 {
         self.lock().moves
     }

@@ -1,4 +1,5 @@
-//! The end of a backup: an exact position F, the changes up to it, folded by the production code, and what only F can tell.
+//! The end of a model backup. It takes the final snapshot at an exact position, folds the changes
+//! up to it with production code, and reads the data that only this snapshot has.
 
 use bytes::Bytes;
 use holdfast_postgres::changes::{ChangePosition, Event};
@@ -26,9 +27,9 @@ use crate::libc_override;
 use crate::mutant::Mutant;
 use crate::trace;
 
-/// How many positions F are tried.
+/// The maximum number of final snapshots to try.
 const ATTEMPTS: u32 = 4;
-/// Memory of a fold: little, so that it writes runs.
+/// The memory limit of a fold, in bytes. It is small, so that the fold spills to disk.
 const MEMORY: usize = 8 * 1024;
 
 /// See [`holdfast_source::LoggedSource::settle`].
@@ -55,7 +56,7 @@ pub(super) async fn settle(
             tables.map(read).collect::<Result<_, Fault>>()?
         }
     };
-    // Others are not published.
+    // The other tables are not published.
     layouts.retain(|_, layout| layout.is_published());
     for _ in 0..ATTEMPTS {
         client.server.gate().await?;
@@ -73,7 +74,7 @@ pub(super) async fn settle(
     ))
 }
 
-/// F is passed: what it was to show was taken away.
+/// Builds the error for a table that was truncated or rewritten after the final snapshot.
 fn passed(layout: &Layout) -> Fault {
     Fault::new(
         ErrorCode::NotFound,
@@ -88,7 +89,8 @@ async fn attempt(
     planned: &BTreeMap<Oid, Arc<Layout>>,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
-    // By the clock it is the time before F, or the last commit's if that is later.
+    // The end time is the wall time just before the final snapshot, or the last commit's time if
+    // that is later.
     let mut ended_at = Timestamp::from_micros(libc_override::wall(trace::now()).as_micros() as u64);
     let f = client.server.end();
     client.server.gate().await?;
@@ -136,7 +138,7 @@ async fn attempt(
     let definitions = client.server.definitions_at(f);
     let parent = backup.parent.first().filter(|_| plan.continues);
     let parent = parent.map(Catalog::of).transpose()?;
-    // A column that came and went leaves no other trace.
+    // A column that was added and dropped again leaves no other trace.
     let redefined = parent.iter().flat_map(|parent| &parent.tables);
     let redefined =
         redefined.filter(|(oid, entry)| definitions.get(*oid) != Some(&entry.definition));
@@ -220,7 +222,7 @@ async fn attempt(
     })
 }
 
-/// Every change of a window, and when its transactions were committed.
+/// Returns every change in a window, and the commit time of each transaction.
 fn keep_all(
     client: &ModelClient,
     events: &[Event],
@@ -242,7 +244,8 @@ fn keep_all(
     Ok((fold.finish_history()?, times))
 }
 
-/// Writes every version, those of one row newest first; gives what was written, without times, and its bytes.
+/// Writes all row versions, newest first for each row. Returns their description, without commit
+/// times, and the bytes written.
 async fn write_history(
     history: &History,
     whole: &BTreeSet<Oid>,
@@ -321,25 +324,25 @@ impl<'a> ObjectWriter<'a> {
         Ok(())
     }
 
-    /// The names of the objects, and the bytes in them.
+    /// Closes the last object. Returns the object names and their total size in bytes.
     async fn end(mut self) -> Result<(Vec<String>, u64), Fault> {
         self.close().await?;
         Ok((self.names, self.total))
     }
 }
 
-/// Numbers transactions in another order than that of their commits.
+/// Renumbers transactions so that they are out of commit order.
 fn arrive_anyhow(events: &mut [Event]) {
     for event in events {
         if let Event::Row(change) = event {
             let commit = change.position.commit.0;
-            // Neighbours change places.
+            // Swap adjacent commits.
             change.position.commit = Lsn(commit ^ 64);
         }
     }
 }
 
-/// Reads changed rows that are not whole again, as F shows them.
+/// Rereads incomplete changed rows under the final snapshot.
 fn fix_up(
     client: &ModelClient,
     folded: NetChanges,
@@ -373,7 +376,7 @@ fn fix_up(
             (Some(row), _) if !client.is(Mutant::NoFixUp) => {
                 tuple(number, row.balance, Some(&row.ballast), &row.extra)?
             }
-            // What is not known is taken for empty.
+            // Treat missing values as empty.
             (_, Op::Put { row, .. }) if client.is(Mutant::NoFixUp) => {
                 let extra = vec![0; row.fields().count().saturating_sub(COLUMNS)];
                 row.filled_from(&tuple(number, 0, Some(&[]), &extra)?)?
@@ -386,7 +389,7 @@ fn fix_up(
                 ));
             }
         };
-        // After every commit before F, and before every one from F on.
+        // This sorts after every commit before the final snapshot, and before all others.
         let position = ChangePosition {
             commit: Lsn(f.0 - 1),
             ordinal: u64::MAX,
@@ -401,7 +404,7 @@ fn fix_up(
     folded.overlay(fixes, whole)
 }
 
-/// Copies a table as F shows it.
+/// Copies a table in full under the final snapshot.
 async fn copy_whole(
     client: &ModelClient,
     layout: &Layout,
@@ -424,7 +427,7 @@ async fn copy_whole(
     layer_writer.end_tuples().await
 }
 
-/// A whole row of a tuple object.
+/// Decodes a complete row from a tuple object.
 pub(super) fn read_row(
     bytes: Bytes,
     layout: &Layout,
@@ -432,7 +435,7 @@ pub(super) fn read_row(
     row(&parse(bytes, layout)?)
 }
 
-/// A whole row of a tuple object, as it is.
+/// Parses a complete row from a tuple object, without decoding its values.
 pub(super) fn parse(bytes: Bytes, layout: &Layout) -> Result<Tuple, Fault> {
     Tuple::parse(bytes, layout.columns.len())
 }

@@ -1,4 +1,5 @@
-//! What is done to a server: transfers that leave big values alone, keys that change, rows that come and go, truncations, rewrites.
+//! The workload of a model server: transfers that leave large values unchanged, key changes,
+//! inserts, deletes, truncations and rewrites.
 
 use holdfast_postgres::layout::Oid;
 use rand::rngs::StdRng;
@@ -12,25 +13,25 @@ use super::server::ModelServer;
 use crate::config::Config;
 use crate::stage::{RunProgress, Stage};
 
-/// The accounts: their total never changes.
+/// The accounts table. Its total balance never changes.
 pub(crate) const ACCOUNTS: Oid = Oid(16_401);
-/// Rows that come and go, all at once at times.
+/// A table with inserts, deletes and occasional truncations.
 pub(crate) const JOURNAL: Oid = Oid(16_402);
-/// Seldom written to, and its definition changes.
+/// A table that is rarely written and whose definition changes.
 const RATES: Oid = Oid(16_404);
-/// The tables with their names: the last two are there in some worlds only.
+/// The tables and their names. The last two are optional.
 static TABLES: [(Oid, &str); 4] = [
     (ACCOUNTS, "accounts"),
     (JOURNAL, "journal"),
     (NOTES, "notes"),
     (RATES, "rates"),
 ];
-/// How many are there in every world.
+/// The number of tables that every run has.
 const LASTING: usize = 2;
-/// Keys of the tables that are there in some worlds.
+/// The number of distinct keys in the optional tables.
 const KEYS: u64 = 40;
 
-/// The tables of a world, with their names.
+/// Returns a run's tables and their names.
 pub(crate) fn tables(config: &Config) -> &'static [(Oid, &'static str)] {
     match config.more_tables {
         true => &TABLES,
@@ -38,9 +39,9 @@ pub(crate) fn tables(config: &Config) -> &'static [(Oid, &'static str)] {
     }
 }
 
-/// Part of the transactions that change a table itself: a few in a run.
+/// The fraction of transactions that alter a table. It yields a few per run.
 const SCHEMA_CHANGES: f64 = 0.001;
-/// What every account holds at first.
+/// The initial balance of every account.
 const OPENING_BALANCE: u64 = 1_000;
 
 /// The application of one server.
@@ -49,7 +50,8 @@ pub(crate) struct ServerWorkload {
     server: ModelServer,
     config: Config,
     rng: StdRng,
-    /// For the tables that are there in some worlds: the others get the same rows with them and without.
+    /// A separate generator for the optional tables, so that they do not affect the rows of the
+    /// others.
     more: StdRng,
     next: u64,
 }
@@ -71,18 +73,18 @@ impl ServerWorkload {
         shop
     }
 
-    /// What the accounts hold together.
+    /// Returns the expected total balance.
     pub(crate) fn total(config: &Config) -> u64 {
         config.accounts * OPENING_BALANCE
     }
 
-    /// What the accounts of some rows hold together.
+    /// Returns the total balance of the accounts in `rows`.
     pub(crate) fn total_of(rows: &ModelRows) -> u64 {
         let accounts = rows.get(&ACCOUNTS).into_iter().flat_map(BTreeMap::values);
         accounts.map(|row| row.balance).sum()
     }
 
-    /// Works until the audit begins.
+    /// Runs until the audit begins.
     pub(crate) async fn work(mut self, progress: RunProgress) {
         while progress.stage() < Stage::Audit {
             if progress.stage() >= Stage::Chaos {
@@ -128,7 +130,7 @@ impl ServerWorkload {
         }
     }
 
-    /// Something is done to one of the tables that are there in some worlds.
+    /// Draws a write to one of the optional tables.
     fn further(&mut self) -> Write {
         let rng = &mut self.more;
         let (key, balance) = (rng.random_range(0..KEYS), rng.random_range(0..1_000u64));
@@ -156,7 +158,7 @@ impl ServerWorkload {
         }
     }
 
-    /// A column comes or goes.
+    /// Draws a write that adds or drops a column.
     fn schema_change(&mut self) -> Write {
         let table = TABLES[self.rng.random_range(0..LASTING)].0;
         match self.rng.random_bool(0.6) {
@@ -180,7 +182,7 @@ impl ServerWorkload {
             return vec![self.schema_change()];
         }
         match self.rng.random_range(0..1_000) {
-            // Money moves; the big values are as they were, and are not logged.
+            // A transfer. Unchanged large values are not logged.
             0..600 => {
                 let (one, two) = (pick(&mut self.rng, ACCOUNTS), pick(&mut self.rng, ACCOUNTS));
                 let (Some((from, rich)), Some((to, poor))) = (one, two) else {
@@ -196,7 +198,7 @@ impl ServerWorkload {
                     self.put(ACCOUNTS, to, None, poor.balance + amount, false),
                 ]
             }
-            // An account gets another number: a change of the key, with an unchanged value.
+            // Renumber an account: a key change with an unchanged large value.
             600..680 => {
                 let Some((number, ModelRow { balance, .. })) = pick(&mut self.rng, ACCOUNTS) else {
                     return Vec::new();
@@ -204,7 +206,7 @@ impl ServerWorkload {
                 self.next += 1;
                 vec![self.put(ACCOUNTS, self.next, Some(number), balance, false)]
             }
-            // Two accounts swap their numbers, by way of a third one.
+            // Swap the numbers of two accounts through a temporary key.
             680..720 => {
                 let (one, two) = (pick(&mut self.rng, ACCOUNTS), pick(&mut self.rng, ACCOUNTS));
                 let (Some((from, first)), Some((to, second))) = (one, two) else {

@@ -1,4 +1,4 @@
-//! A host's clocks: simulated time, and a wall clock that is wrong by as much as the driver says.
+//! A host's clocks: simulated time, and a wall clock that the driver can skew.
 
 use holdfast_env::Clock;
 use holdfast_types::Timestamp;
@@ -9,18 +9,18 @@ use std::time::Duration;
 use crate::libc_override;
 use crate::trace;
 
-/// How wrong a host's wall clock is. Clones share it; it survives the host's crashes.
+/// The skew of a host's wall clock. Clones share it, and it survives the host's crashes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Skew(Arc<AtomicI64>);
 
 impl Skew {
-    /// From now on the wall clock is ahead (or behind, if negative) by this many microseconds.
+    /// Sets the wall clock ahead by this many microseconds, or behind if negative.
     pub(crate) fn set_micros(&self, micros: i64) {
         self.0.store(micros, Ordering::Relaxed);
     }
 }
 
-/// The clocks of one life of a host.
+/// The clocks of one incarnation of a host.
 #[derive(Debug)]
 pub(crate) struct SimClock {
     skew: Skew,
@@ -28,7 +28,7 @@ pub(crate) struct SimClock {
 }
 
 impl SimClock {
-    /// Clocks whose monotonic reading starts at zero now.
+    /// Creates clocks whose monotonic reading starts at zero.
     pub(crate) fn new(skew: Skew) -> Self {
         Self {
             skew,

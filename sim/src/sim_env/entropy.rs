@@ -5,12 +5,12 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::sync::{Mutex, PoisonError};
 
-/// The randomness of one life of a host.
+/// The entropy of one incarnation of a host.
 #[derive(Debug)]
 pub(crate) struct SeededEntropy(Mutex<StdRng>);
 
 impl SeededEntropy {
-    /// All its numbers follow from the seed.
+    /// Creates a generator whose output depends only on `seed`.
     pub(crate) fn new(seed: u64) -> Self {
         Self(Mutex::new(StdRng::seed_from_u64(seed)))
     }

@@ -12,7 +12,7 @@ pub(crate) struct SimNet {
 }
 
 impl SimNet {
-    /// The network as `host` sees it.
+    /// Creates the network interface of `host`.
     pub(crate) fn new(host: &str) -> Self {
         Self {
             host: host.to_owned(),
@@ -100,7 +100,8 @@ mod tests {
         env(host, 1, &Skew::default(), &Lag::default(), disk, &key)
     }
 
-    /// The real HTTP/2 stack over simulated sockets: a partition breaks calls within their deadlines, and after it they go on.
+    /// Runs the real HTTP/2 stack over simulated sockets. During a partition calls fail within
+    /// their deadlines, and afterwards they succeed again.
     #[test]
     fn calls_survive_a_partition() {
         let mut sim = turmoil::Builder::new()

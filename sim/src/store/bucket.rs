@@ -1,4 +1,4 @@
-//! One bucket of the store: what a request does when it arrives.
+//! One bucket of the store, which executes requests as they arrive.
 
 use async_trait::async_trait;
 use futures::stream::{BoxStream, StreamExt};
@@ -18,12 +18,12 @@ use crate::places::is_stray;
 use crate::trace;
 
 const NAME: &str = "simulated store";
-/// Part of the objects that a mutant strikes.
+/// The fraction of objects that a mutant affects.
 const MUTATION: f64 = 0.05;
-/// What the key of a manifest ends with.
+/// The suffix of a manifest's key.
 const MANIFEST: &str = "/MANIFEST";
 
-/// One bucket, with a memory of everything that was ever put into it.
+/// One bucket. It records everything that was ever written to it.
 #[derive(Debug, Clone)]
 pub(super) struct Bucket {
     pub(super) objects: Arc<InMemory>,
@@ -46,7 +46,7 @@ pub(super) fn refused(operation: &str) -> Error {
 }
 
 impl Bucket {
-    /// Stores an object, unless this world breaks the promise to.
+    /// Stores an object, unless a mutant drops or corrupts it.
     async fn keep(
         &self,
         location: &Path,
@@ -75,7 +75,7 @@ impl Bucket {
         }
     }
 
-    /// The put takes effect.
+    /// Applies a put.
     pub(super) async fn put_now(
         &self,
         location: &Path,
@@ -95,7 +95,7 @@ impl Bucket {
         );
     }
 
-    /// Remembers what a key holds; a key that held something else is a violation.
+    /// Records a key's content. If the key had different content before, records a violation.
     fn witness(&self, location: &Path, payload: &PutPayload) {
         let mut bytes = Vec::with_capacity(payload.content_length());
         payload

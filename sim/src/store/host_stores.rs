@@ -1,4 +1,4 @@
-//! The way of one life of a host to the store.
+//! Store access for one incarnation of a host.
 
 use holdfast_collection::{CollectionUri, StoreProvider};
 use holdfast_store_testing::faulty::{FaultPlan, FaultyStore, Injection, StoreFault, StoreOp};
@@ -12,7 +12,8 @@ use super::SimStore;
 use super::bucket::Bucket;
 use crate::trace;
 
-/// Opens stores for one life of a host. After [`HostStores::crash`] nothing of that life reaches the store any more.
+/// Opens stores for one incarnation of a host. After [`HostStores::crash`], its requests no longer
+/// reach the store.
 #[derive(Debug)]
 pub(crate) struct HostStores {
     pub(super) sim_store: SimStore,
@@ -21,7 +22,7 @@ pub(crate) struct HostStores {
 }
 
 impl HostStores {
-    /// The host's life is over.
+    /// Ends this incarnation's access.
     pub(crate) fn crash(&self) {
         self.alive.store(false, Ordering::Relaxed);
     }
@@ -51,7 +52,7 @@ impl StoreProvider for HostStores {
     }
 }
 
-/// The faults between one life of a host and the store.
+/// The faults between one incarnation of a host and the store.
 #[derive(Debug)]
 struct HostFaults {
     sim_store: SimStore,

@@ -1,4 +1,4 @@
-//! Coordinators, and what the driver sees of them.
+//! The coordinator hosts, and the driver's view of them.
 
 use holdfast_coordinator::{ApplyHook, Bootstrap, Coordinator, CoordinatorConfig, ViolationHook};
 use holdfast_ledger::Ledger;
@@ -16,14 +16,14 @@ use crate::checks::CoordinatorSample;
 use crate::places::coordinator_address;
 use crate::steps::StepChecker;
 
-/// A coordinator's host, and the raft node of its present life.
+/// A coordinator's host, and the Raft node of its current incarnation.
 pub(super) struct CoordinatorHost {
     host: Host,
     slot: Rc<RefCell<Option<RaftNode>>>,
 }
 
 impl CoordinatorHost {
-    /// What it shows now; nothing while it is down or starting.
+    /// Samples the coordinator's state. Returns `None` while it is down or starting.
     pub(super) fn look(&self) -> Option<CoordinatorSample> {
         let slot = self.slot.borrow();
         let node = slot.as_ref()?;
@@ -39,12 +39,12 @@ impl CoordinatorHost {
         })
     }
 
-    /// Reads its state where it is: a copy at every look would be what a run spends its time with.
+    /// Reads the ledger in place. Copying it for every check would dominate the run time.
     pub(super) fn read<T>(&self, read: impl FnOnce(&Ledger) -> T) -> Option<T> {
         Some(self.slot.borrow().as_ref()?.read(read))
     }
 
-    /// Lets the handle go, if this is the host: it is about to crash.
+    /// Drops the Raft handle if this is `host`, which is about to crash.
     pub(super) fn forget(&self, host: &str) {
         if self.host.name() == host {
             self.slot.borrow_mut().take();
@@ -52,7 +52,7 @@ impl CoordinatorHost {
     }
 }
 
-/// Those that run, and the one first that has applied the most.
+/// Returns the running coordinators, highest applied index first.
 pub(super) fn newest_first(all: &[CoordinatorHost]) -> Vec<&CoordinatorHost> {
     let applied = |node: &CoordinatorHost| node.read(|ledger| ledger.applied().index);
     let mut up: Vec<_> = all
@@ -66,7 +66,7 @@ pub(super) fn newest_first(all: &[CoordinatorHost]) -> Vec<&CoordinatorHost> {
 fn config(node: u64, key: &ClusterKey, steps: &StepChecker) -> CoordinatorConfig {
     let address = coordinator_address(node);
     let mut raft = RaftConfig::new(NodeId(node), "raft", address.clone());
-    // Small, so that snapshots are made, sent and installed in runs of a minute.
+    // These are small, so that a one-minute run creates, sends and installs snapshots.
     raft.snapshot_entries = 400;
     raft.kept_entries = 50;
     raft.cache_bytes = 4 * 1024 * 1024;
@@ -75,7 +75,7 @@ fn config(node: u64, key: &ClusterKey, steps: &StepChecker) -> CoordinatorConfig
     config.bootstrap = Bootstrap::Wait;
     config.io_timeout = Duration::from_secs(10);
     config.effect_backoff_most = Duration::from_secs(2);
-    // The driver checks; a node's own checks would only cost time.
+    // The driver checks the invariants, so the node's own checks would be redundant.
     config.check_invariants = false;
     config.on_violation = ViolationHook::new(|violations| panic!("ledger: {violations:?}"));
     let steps = steps.clone();
@@ -105,7 +105,7 @@ pub(super) fn start(
             if participation != Participation::Removed {
                 return Err(fault.into());
             }
-            // The process ends, as it says; whoever starts it again sees it end again.
+            // A removed coordinator exits, and exits again if it is restarted.
             filled.borrow_mut().take();
             running.shutdown().await;
             Ok(())

@@ -3,7 +3,7 @@
 use super::World;
 
 impl World<'_> {
-    /// How each host stands, for the report of a failure.
+    /// Describes the state of each host for the failure report.
     pub(super) fn failure_report(&self) -> Vec<String> {
         let mut lines = vec![format!(
             "stage {:?} since {:?}, {}",

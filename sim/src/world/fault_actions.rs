@@ -87,7 +87,8 @@ impl World<'_> {
                 }
             }
             FaultAction::LoseFollowersDisk(time) => {
-                // One that was deposed while it was cut off does not know that, and still leads an old term.
+                // A leader that was deposed during a partition has not noticed, and still leads an
+                // old term.
                 let mut seen = self.coordinators.iter().filter_map(CoordinatorHost::look);
                 if let Some(follower) = seen.find(|node| node.leads.is_none()) {
                     self.choose(FaultAction::LoseDisk(follower.host), time);
@@ -108,7 +109,7 @@ impl World<'_> {
         }
     }
 
-    /// Ends a host's life.
+    /// Crashes a host.
     fn kill(&mut self, host: String, end: fn(&Host, u64)) {
         for watched in &self.coordinators {
             watched.forget(&host);
@@ -119,20 +120,21 @@ impl World<'_> {
         self.sim.crash(host);
     }
 
-    /// The coordinator that leads in the newest term.
+    /// Returns the leader of the newest term.
     fn leader(&self) -> Option<String> {
         let seen = self.coordinators.iter().filter_map(CoordinatorHost::look);
         let leaders = seen.filter(|node| node.leads.is_some());
         Some(leaders.max_by_key(|node| node.leads)?.host)
     }
 
-    /// All other coordinators that run.
+    /// Returns the running coordinators other than `host`.
     fn coordinators_but(&self, host: &str) -> Vec<String> {
         let seen = self.coordinators.iter().filter_map(CoordinatorHost::look);
         (seen.map(|node| node.host).filter(|other| other != host)).collect()
     }
 
-    /// Does what a script left to the driver to choose, and remembers to undo it.
+    /// Performs an action whose target the driver chose for a script, and schedules its end after
+    /// `time`.
     fn choose(&mut self, act: FaultAction, time: Duration) {
         let until = self.sim.elapsed() + time;
         let Some(injector) = &mut self.injector else {

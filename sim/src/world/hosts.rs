@@ -1,4 +1,4 @@
-//! What the driver keeps of a host across its lives.
+//! The driver's state for a host, which survives the host's crashes.
 
 use holdfast_env::Env;
 use holdfast_env_testing::MemoryDisk;
@@ -11,7 +11,7 @@ use crate::mutant::Mutant;
 use crate::sim_env::{Lag, Skew};
 use crate::store::{HostStores, SimStore};
 
-/// Bytes left on a disk that is nearly full.
+/// The free space on a nearly full disk, in bytes.
 const LEFT_ON_FULL_DISK: u64 = 8 * 1024 * 1024;
 
 /// The state behind [`Host`].
@@ -28,12 +28,12 @@ struct HostState {
     key: ClusterKey,
 }
 
-/// A host, whatever runs on it. Clones share it.
+/// A simulated host of any role. Clones share its state.
 #[derive(Clone)]
 pub(super) struct Host(Rc<HostState>);
 
 impl Host {
-    /// A host with an empty disk.
+    /// Creates a host with an empty disk.
     pub(super) fn new(
         name: &str,
         seed: u64,
@@ -60,55 +60,54 @@ impl Host {
         &self.0.key
     }
 
-    /// Its name.
     pub(super) fn name(&self) -> &str {
         &self.0.name
     }
 
-    /// The promise that its world breaks.
+    /// Returns the run's mutant, if any.
     pub(super) fn mutant(&self) -> Option<Mutant> {
         self.0.mutant
     }
 
-    /// Which life it is in.
+    /// Returns the number of the current incarnation.
     pub(super) fn life(&self) -> u64 {
         self.0.life.get()
     }
 
-    /// The seed of its present life's randomness.
+    /// Returns the entropy seed of the current incarnation.
     pub(super) fn seed(&self) -> u64 {
         self.0
             .seed
             .wrapping_add(self.life().wrapping_mul(0x9e37_79b9))
     }
 
-    /// How wrong its wall clock is.
+    /// Returns the wall clock's skew.
     pub(super) fn skew(&self) -> &Skew {
         &self.0.skew
     }
 
-    /// How slow its disk is.
+    /// Returns the disk's latency.
     pub(super) fn lag(&self) -> &Lag {
         &self.0.lag
     }
 
-    /// Its disk, as its present life sees it.
+    /// Returns the disk of the current incarnation.
     pub(super) fn disk(&self) -> MemoryDisk {
         self.0.disk.borrow().clone()
     }
 
-    /// The object store, as its present life sees it.
+    /// Returns the store access of the current incarnation.
     pub(super) fn stores(&self) -> Arc<HostStores> {
         Arc::clone(&self.0.stores.borrow())
     }
 
-    /// The outside, as its present life sees it.
+    /// Returns the environment of the current incarnation.
     pub(super) fn env(&self) -> Env {
         super::outside(self)
     }
 
-    /// Leaves its disk nearly no room, or all the room there is. What is left is less than processes reserve, and more than they need to
-    /// refuse work in good order.
+    /// Makes the disk nearly full, or unlimited. The space left is less than the processes reserve,
+    /// but enough for them to reject work cleanly.
     pub(super) fn fill(&self, full: bool) {
         let disk = self.disk();
         disk.set_capacity(if full {
@@ -118,13 +117,14 @@ impl Host {
         });
     }
 
-    /// Ends its present life, and its disk with it.
+    /// Crashes the host and replaces its disk with an empty one.
     pub(super) fn lose_disk(&self, seed: u64) {
         self.crash(seed);
         *self.0.disk.borrow_mut() = MemoryDisk::new();
     }
 
-    /// Ends its present life: nothing of it reaches the disk or the store any more, and what the disk had not synced is lost in part.
+    /// Ends the current incarnation. It can no longer reach the disk or the store, and some
+    /// unsynced writes are lost.
     pub(super) fn crash(&self, seed: u64) {
         self.0.life.set(self.life() + 1);
         let disk = self.disk().crash(seed);

@@ -7,7 +7,7 @@ use turmoil::Sim;
 
 use super::hosts::Host;
 
-/// Memory for pages: small, so that a run of a dozen hosts stays small.
+/// The page cache size. It is small, so that a run with a dozen hosts needs little memory.
 const CACHE: ByteCount = ByteCount(4 * 1024 * 1024);
 
 /// Adds a member's host.

@@ -1,4 +1,5 @@
-//! The worst moments: scripts that strike when production code is in the middle of something, which no clock tells.
+//! Faults that are triggered by state, not by time, so that they hit production code in the middle
+//! of an operation.
 
 use holdfast_ledger::{Job, Ledger};
 use holdfast_types::{JobId, JobSpec};
@@ -8,22 +9,22 @@ use super::World;
 use crate::faults::FaultAction;
 use crate::scenario::Scenario;
 
-/// How long the leader stays away.
+/// The leader's downtime.
 const AWAY: Duration = Duration::from_secs(3);
 
 /// The events that have already triggered a fault.
 #[derive(Debug, Default)]
 pub(super) struct PastTriggers {
-    /// Runs of schedules that were submitted when it was last looked.
+    /// The number of submitted scheduled runs at the last check.
     runs: u64,
-    /// The last chain at whose removal the leader died.
+    /// The last chain during whose removal the leader was crashed.
     chain: Option<String>,
-    /// The newest compaction at which the leader died.
+    /// The newest compaction during which the leader was crashed.
     compaction: Option<JobId>,
 }
 
 impl World<'_> {
-    /// Strikes, if this is such a moment of the script that is played.
+    /// Injects a fault if the current scenario's trigger has occurred.
     pub(super) fn strike_at_moments(&mut self) {
         match self.config.scenario {
             Some(Scenario::Schedules) => self.crash_at_runs(),
@@ -33,7 +34,7 @@ impl World<'_> {
         }
     }
 
-    /// A run of a schedule is submitted, and the leader dies before it can tell so.
+    /// Crashes the leader after it submits a scheduled run, before it can record that.
     fn crash_at_runs(&mut self) {
         let runs = self.steps.runs_submitted();
         if runs > self.triggers.runs {
@@ -45,7 +46,7 @@ impl World<'_> {
         }
     }
 
-    /// Reads what the coordinator has applied that leads, if one does.
+    /// Reads the leader's ledger, if there is a leader.
     fn read_of_the_leader<T>(&self, read: impl FnOnce(&Ledger) -> Option<T>) -> Option<T> {
         let terms = self.coordinators.iter().filter_map(|node| {
             let term = node.look()?.leads?;
@@ -55,7 +56,7 @@ impl World<'_> {
         leader.read(read).flatten()
     }
 
-    /// Layers are being merged, and the leader dies. Once for each compaction.
+    /// Crashes the leader during a compaction, once per compaction.
     fn crash_at_compaction(&mut self) {
         let merging = self.read_of_the_leader(|ledger| {
             let mut jobs = ledger.jobs().rev();
@@ -73,7 +74,8 @@ impl World<'_> {
         }
     }
 
-    /// The leader has begun to remove a chain, and dies before it can tell that the chain is gone. Once for each chain.
+    /// Crashes the leader after it starts to remove a chain, before it can record that the chain is
+    /// gone. Does so once per chain.
     fn crash_at_expiry(&mut self) {
         let chain = self.read_of_the_leader(|ledger| {
             let mut expiring = ledger.jobs().filter_map(|job| job.expiring());

@@ -1,4 +1,4 @@
-//! Workers, two in each region.
+//! The worker hosts, one for each zone of a region.
 
 use holdfast_worker::{Worker, WorkerConfig};
 use std::collections::BTreeMap;
@@ -11,10 +11,10 @@ use crate::model::{ModelFactory, ModelServer};
 use crate::places::{coordinator_addresses, locality};
 use crate::trace;
 
-/// Tasks that a worker takes at once.
+/// The number of concurrent tasks per worker.
 const SLOTS: u32 = 2;
 
-/// Until a worker that ended is started again.
+/// The delay before a worker that exited is restarted.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 /// Adds a worker's host.
@@ -45,7 +45,7 @@ pub(super) fn start(
                 if let Err(fault) = worker.ended().await {
                     trace::event(control.name(), format_args!("worker ended: {fault}"));
                 }
-                // Whoever runs the process starts it again.
+                // Restart the process, as a supervisor would.
                 tokio::time::sleep(RESTART_PAUSE).await;
             }
         }

@@ -1,82 +1,84 @@
-//! What a member says of how it would be backed up.
+//! The results of a member's preflight check.
 
 use serde::{Deserialize, Serialize};
 
-/// A member, looked at before anything is done.
+/// The result of checking a member before any work starts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MemberCheck {
     /// The server, in one line: version, role, mode.
     pub server: String,
-    /// What a backup gets, and why.
+    /// The mode that a backup would use, and why.
     pub mode: String,
-    /// What was looked at, in the order in which it is shown.
+    /// The findings, in display order.
     pub findings: Vec<CheckFinding>,
-    /// The holds of Holdfast on the member, whichever cluster made them. A coordinator leaves its own here, and makes findings of the others.
+    /// All Holdfast holds on the member, from any cluster. A coordinator keeps its own cluster's
+    /// holds here and turns the others into findings.
     pub holds: Vec<HoldStatus>,
-    /// How much there is to back up; empty where that is not known before it is read.
+    /// The amount of data to back up. Empty if it is unknown until it is read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sizes: Vec<DatabaseSize>,
 }
 
-/// What a backup of a whole database reads.
+/// The size of a whole database's backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseSize {
-    /// Its name.
+    /// The database's name.
     pub database: String,
-    /// Tables with rows.
+    /// The number of tables with rows.
     pub tables: u64,
-    /// Bytes of them on the server's disk.
+    /// The size of those tables on the server's disk, in bytes.
     pub bytes: u64,
 }
 
 impl MemberCheck {
-    /// What keeps a backup of everything from being made.
+    /// Returns the findings that prevent a backup of everything.
     pub fn blocking(&self) -> impl Iterator<Item = &CheckFinding> {
         let blocks = |finding: &&CheckFinding| finding.level == CheckLevel::Blocks;
         self.findings.iter().filter(blocks)
     }
 }
 
-/// What follows from a finding.
+/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckLevel {
-    /// It is as it should be.
+    /// Nothing is wrong.
     Fine,
-    /// It is backed up, in a way or at a price that is good to know.
+    /// The object is backed up, but in a way or at a cost that the user should know about.
     Handled,
-    /// A backup that includes it cannot be made.
+    /// A backup that includes the object is impossible.
     Blocks,
 }
 
-/// One thing that was looked at.
+/// One row in the report of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckFinding {
-    /// A setting, a role, a program, a database, a relation (`database.schema.table`).
+    /// The checked object: a setting, role, program, database or relation
+    /// (`database.schema.table`).
     pub object: String,
-    /// What follows.
+    /// The severity.
     pub level: CheckLevel,
-    /// What was found, and what is done about it.
+    /// A description of the finding and how Holdfast handles it.
     pub what: String,
-    /// The statement or step that mends it.
+    /// The statement or step that fixes it.
     pub remedy: Option<String>,
 }
 
-/// A hold as the member's server shows it.
+/// The status of a hold, as the member's server reports it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldStatus {
-    /// What the server calls it.
+    /// The hold's name on the server.
     pub name: String,
-    /// The database whose log it keeps.
+    /// The database whose log the hold retains.
     pub database: String,
-    /// Bytes of log that it keeps on the server's disk.
+    /// The size of the retained log on the server's disk, in bytes.
     pub wal_retained_bytes: u64,
-    /// Beyond which it is given up.
+    /// The limit for the retained log, in bytes. A hold that exceeds it is dropped.
     pub wal_budget_bytes: u64,
-    /// Whether that log is all there, in the server's words.
+    /// The server's own status for whether the retained log is complete.
     pub wal_status: String,
-    /// How many transactions ago the oldest catalog rows are that it keeps from vacuum.
+    /// The age, in transactions, of the oldest catalog rows that the hold protects from vacuum.
     pub xmin_age: u64,
-    /// Whether somebody reads it now.
+    /// Whether a session is reading from the hold.
     pub active: bool,
 }

@@ -1,34 +1,34 @@
-//! How the objects of a backup are made.
+//! The definitions of the objects in a backup.
 
 use holdfast_types::RelationId;
 use serde::{Deserialize, Serialize};
 
-/// The objects of a layer, as far as a message holds them.
+/// The objects of a layer, as many as fit in one message.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Definitions {
-    /// Database by database.
+    /// The objects, grouped by database.
     pub objects: Vec<ObjectDefinition>,
-    /// How many more there are.
+    /// The number of objects that did not fit.
     pub left_out: u64,
 }
 
 /// An object of a database, as of the end of a layer.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ObjectDefinition {
-    /// Its number in the layer's manifest; zero for what is no relation.
+    /// The object's id in the layer's manifest, or zero if it is not a relation.
     pub relation: RelationId,
-    /// Its database.
+    /// The database that contains the object.
     pub database: String,
-    /// Its schema; empty if it has none.
+    /// The object's schema, or empty if it has none.
     pub schema: String,
-    /// Its name; of a function with its arguments.
+    /// The object's name. A function's name includes its arguments.
     pub name: String,
-    /// What it is: `table`, `view`, `function`.
+    /// The kind of object: `table`, `view`, `function`.
     pub kind: String,
-    /// The statements that make it, with indexes, constraints and triggers.
+    /// The statements that create the object, with its indexes, constraints and triggers.
     pub statement: String,
-    /// Its owner; empty if that is another object's.
+    /// The object's owner, or empty if it takes its owner from another object.
     pub owner: String,
-    /// The statements that grant rights on it.
+    /// The statements that grant privileges on the object.
     pub grants: String,
 }

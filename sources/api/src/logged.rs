@@ -1,10 +1,15 @@
-//! The contract between Holdfast and a database whose history is a log.
+//! The contract between Holdfast and a log-based database.
 //!
-//! Such a source cannot be read as of the past, and knows where a backup ends only when it is there. A backup of a member is therefore
-//! in three steps: [`LoggedSource::begin`] places the hold and cuts the member; spans are read, in any order, at different
-//! moments; and when all of them are done, the **settling** spans make one state of them, say where it ends, and write what the
-//! member's part of the layer consists of, its catalogs. Layers of such a source are read through their catalogs, which nobody but
-//! the source understands.
+//! Such a source cannot be read as of a past time, and the end of a backup is only known once it is
+//! reached. A backup of a member therefore has three steps:
+//!
+//! 1. [`LoggedSource::begin`] places the hold and splits the member into spans.
+//! 2. Workers read the spans, in any order and at different times.
+//! 3. When all spans are done, the **settling** spans combine them into one consistent state and
+//!    report its end position. They also write the catalog files that describe the member's part of
+//!    the layer.
+//!
+//! Layers are read through their catalog files, which only the source understands.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -26,73 +31,82 @@ use crate::steps::Steps;
 /// A backup of one member.
 #[derive(Debug, Clone)]
 pub struct LoggedBackup {
-    /// The job.
+    /// The backup job.
     pub job: JobId,
-    /// The hold: it is there when [`LoggedSource::begin`] returns. An incremental's is its chain's.
+    /// The hold, which exists once [`LoggedSource::begin`] returns. An incremental uses its chain's
+    /// hold.
     pub hold: HoldId,
-    /// Whether the hold stays after the job, so that an incremental can follow. Otherwise it is only for what the job itself reads.
+    /// Whether the hold outlives the job, so that an incremental can follow. Otherwise it only
+    /// serves this job.
     pub keeps_hold: bool,
-    /// What is covered.
+    /// The databases or tables to back up.
     pub target: Target,
-    /// Whether the source has other members: this one need not have every database and table that is named, and plans those that it has,
-    /// perhaps none. Whether any member has one is looked at when all have been planned: the plan describes at least one relation for
-    /// each name of the target that the member has, be it one without spans.
+    /// Whether the source has other members. If so, this member plans only those of the named
+    /// databases and tables that it has, possibly none. After all members are planned, each name is
+    /// checked to exist on at least one of them. The plan must therefore contain at least one
+    /// relation, even without spans, for each name that the member has.
     pub partial: bool,
-    /// The parent layer's catalogs of this member; empty for a full, and for a member that had nothing of what is covered.
+    /// This member's catalog files from the parent layer. Empty for a full backup, or if the member
+    /// had none of the target.
     pub parent: Vec<Bytes>,
-    /// Whether every change since the parent's end is kept, so that each commit can be restored.
+    /// Whether to keep every change since the parent's end, so that any commit can be restored.
     pub history: bool,
-    /// Bytes after which a part is closed.
+    /// The size at which a part is closed.
     pub part_size: ByteCount,
-    /// Further options. An incremental leaves out what its chain does.
+    /// Further options. An incremental has the same exclusions as its chain.
     pub job_options: JobOptions,
-    /// What whoever asked for it should know.
+    /// Collects notes for the user.
     pub notes: Notes,
-    /// What it is busy with now.
+    /// Receives the progress of the current phase.
     pub steps: Steps,
 }
 
-/// A relation and the spans that it is cut into, from the open start to the open end.
+/// A relation and its spans, which cover it from the open start to the open end.
 ///
-/// What the bounds mean is the source's business; a range is read in the order of its bounds.
+/// The source defines the meaning of the bounds. A range is read in the order of its bounds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoggedRelation {
-    /// The relation. A settling one stands for a database, by whose name it goes ([`TableName::of_database`]).
+    /// The relation. A settling relation represents a database and has its name
+    /// ([`TableName::of_database`]).
     pub relation: Relation,
-    /// Its spans, each with its estimated bytes. A relation may have none; a settling one has one, the open range.
+    /// The spans, each with its estimated size. A relation may have none. A settling relation has
+    /// one, the open range.
     pub spans: Vec<(KeyRange, ByteCount)>,
-    /// Whether it is read when all others of the member are done.
+    /// Whether this is a settling relation, which is read after all other relations of the member.
     pub settles: bool,
 }
 
-/// What the relations of a database that are read before its end may take together ([`LoggedRelation::planned_bytes`]): the settling span is told of all
-/// of them in one message, and every coordinator keeps them in memory until the job ends.
+/// The maximum total size of a database's planned relations ([`LoggedRelation::planned_bytes`]).
+/// The settling span receives them all in one message, and every coordinator keeps them in memory
+/// until the job ends.
 pub const PLANNED_BYTES: usize = 12 << 20;
 
-/// What a relation takes in a message besides its definition.
+/// The size of a relation in a message, excluding its definition.
 const RELATION_OVERHEAD: usize = 512;
 
 impl LoggedRelation {
-    /// What it takes of [`PLANNED_BYTES`].
+    /// Returns the size that counts towards [`PLANNED_BYTES`].
     #[must_use]
     pub fn planned_bytes(&self) -> usize {
         self.relation.definition.len() + RELATION_OVERHEAD
     }
 }
 
-/// Writes rows, object by object.
+/// Writes rows, one object at a time.
 ///
-/// Rows are packed while the source reads on, so that an error of theirs may come with a later call, at the latest with the end of their
-/// object. After an error, and after a call that was dropped before it returned, every other call fails.
+/// Rows are packed in the background while the source continues to read. An error may therefore
+/// surface in a later call, at the latest when the object ends. After an error, or after a call is
+/// cancelled, all further calls fail.
 #[async_trait]
 pub trait TupleWriter: Send {
-    /// Begins an object of rows in the form of PostgreSQL's `COPY … BINARY`, of that many columns. The one before must have ended.
+    /// Begins an object of rows with `columns` columns, in PostgreSQL's `COPY … BINARY` format. The
+    /// previous object must have ended.
     async fn begin_tuples(&mut self, columns: u16) -> Result<(), Fault>;
 
     /// Adds whole rows, without header and trailer.
     async fn tuples(&mut self, rows: Bytes) -> Result<(), Fault>;
 
-    /// Ends the object, and gives its name; `None` if it would be empty.
+    /// Ends the object. Returns its name, or `None` if it would be empty.
     async fn end_tuples(&mut self) -> Result<Option<String>, Fault>;
 }
 
@@ -100,22 +114,28 @@ pub trait TupleWriter: Send {
 /// and belong to the layer only then.
 #[async_trait]
 pub trait LayerWriter: TupleWriter {
-    /// Opens another writer of objects of rows, for parallel use. They belong to what [`LayerWriter::advance`] is told of next, by when they must
-    /// have ended; an error in one is an error in all.
+    /// Opens another tuple writer for parallel use. Its objects belong to the next call of
+    /// [`LayerWriter::advance`], and must have ended by then. An error in one writer fails all of
+    /// them.
     fn tuple_writer(&mut self) -> Result<Box<dyn TupleWriter>, Fault>;
 
-    /// Writes an object of row versions, sorted by key, the newest version of a key first. Batches come one after another until
-    /// [`LayerWriter::end_rows`].
+    /// Adds a batch to an object of row versions, sorted by key with the newest version first.
+    /// Batches are appended until [`LayerWriter::end_rows`].
     async fn rows(&mut self, rows: RowBatch) -> Result<(), Fault>;
 
-    /// Ends the object of row versions, and gives its name; `None` if it would be empty.
+    /// Ends the object of row versions. Returns its name, or `None` if it would be empty.
     async fn end_rows(&mut self) -> Result<Option<String>, Fault>;
 
-    /// Writes an object in the source's own terms, such as a catalog or a dump of a schema, and gives its name.
+    /// Writes an object in the source's own format, such as a catalog or a schema dump, and returns
+    /// its name.
     async fn catalog(&mut self, bytes: Bytes) -> Result<String, Fault>;
 
-    /// Everything up to `upto` is done (`None`: the whole range), with the objects since the last call. Returns when that counts; after an
-    /// error nothing may go on. A settling span, which is one step, only tells here what it has read: its objects count when it is done.
+    /// Checkpoints the range up to `upto` (`None` for the whole range), with the objects written
+    /// since the last call. Returns once the checkpoint is committed. After an error, the caller
+    /// must stop.
+    ///
+    /// A settling span is a single step. It only reports the bytes read here, and its objects are
+    /// committed when it ends.
     async fn advance(&mut self, upto: Option<Bytes>, read: ByteCount) -> Result<(), Fault>;
 }
 
@@ -124,35 +144,37 @@ pub trait LayerWriter: TupleWriter {
 pub struct TupleBlock {
     /// Whole rows, one after another.
     pub bytes: Bytes,
-    /// Where each of them is.
+    /// The byte range of each row.
     pub rows: Vec<Range<usize>>,
 }
 
 /// Reads one member's part of a chain's layers, oldest first.
 #[async_trait]
 pub trait LayerReader: Send + Sync {
-    /// How many layers there are.
+    /// Returns the number of layers.
     fn layers(&self) -> usize;
 
-    /// A layer's catalogs, one per database: the last object that each of its settling spans wrote.
+    /// Returns a layer's catalog files, one per database. Each is the last object that a settling
+    /// span wrote.
     async fn catalogs(&self, layer: usize) -> Result<Vec<Bytes>, Fault>;
 
-    /// Databases that the newest layer was made without though they were asked for, each with why.
+    /// Returns the requested databases that are missing from the newest layer, each with the
+    /// reason.
     fn missing_databases(&self) -> Vec<(DatabaseName, String)> {
         Vec::new()
     }
 
-    /// An object in the source's own terms.
+    /// Reads an object in the source's own format.
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault>;
 
-    /// Names of the objects that the spans of a relation wrote, in the order of their ranges.
+    /// Returns the names of the objects that a relation's spans wrote, in range order.
     async fn objects(&self, layer: usize, relation: RelationId) -> Result<Vec<String>, Fault>;
 
-    /// The rows of a tuple object.
+    /// Streams the rows of a tuple object.
     fn tuples(&self, layer: usize, name: &str) -> BoxStream<'static, Result<TupleBlock, Fault>>;
 
-    /// The row versions of some objects of a layer in a range of keys, merged by key, the newest version of a key first. Those of one key
-    /// may come in more than one batch.
+    /// Streams the row versions of the named objects within a key range, merged by key with the
+    /// newest version first. The versions of one key may span several batches.
     fn rows(
         &self,
         layer: usize,
@@ -164,44 +186,45 @@ pub trait LayerReader: Send + Sync {
 /// A restore onto one member.
 #[derive(Debug, Clone)]
 pub struct LoggedRestore {
-    /// The job.
+    /// The restore job.
     pub job: JobId,
-    /// What is restored.
+    /// The databases or tables to restore.
     pub target: Target,
-    /// What is restored unless it is the newest layer's end: the instant, by the clock ([`Position::Hlc`]), or what was committed before a
-    /// place in the member's own log.
+    /// The restore point, or `None` for the end of the newest layer. It is either a wall time
+    /// ([`Position::Hlc`]), or a position in the member's log that selects all earlier commits.
     pub as_of: Option<Position>,
-    /// Databases that get another name: old → new.
+    /// Databases to rename: old → new.
     pub databases: BTreeMap<DatabaseName, DatabaseName>,
-    /// Tables that get another name, database or schema: old → new.
+    /// Tables that get a new name, database or schema: old → new.
     pub tables: BTreeMap<TableName, TableName>,
-    /// Whether single tables go into databases that exist (`true`), or whole databases are made.
+    /// Whether to restore individual tables into existing databases (`true`), or to create whole
+    /// databases.
     pub into_existing: bool,
-    /// Its other options.
+    /// The remaining restore options.
     pub options: RestoreOptions,
     /// Further options.
     pub job_options: JobOptions,
-    /// Bytes after which loading is checkpointed.
+    /// The number of bytes to load between checkpoints.
     pub part_size: ByteCount,
-    /// What whoever asked for it should know.
+    /// Collects notes for the user.
     pub notes: Notes,
-    /// What it is busy with now.
+    /// Receives the progress of the current phase.
     pub steps: Steps,
 }
 
 /// A compaction of one member's layers.
 #[derive(Debug, Clone)]
 pub struct LoggedCompaction {
-    /// Bytes after which a part is closed.
+    /// The size at which a part is closed.
     pub part_size: ByteCount,
-    /// What it is busy with now.
+    /// Receives the progress of the current phase.
     pub steps: Steps,
 }
 
-/// How a load tells how far it is.
+/// Receives the checkpoints of a load.
 #[async_trait]
 pub trait LoadProgress: Send {
-    /// Everything up to `upto` is loaded and durable (`None`: the whole range).
+    /// Records that the range up to `upto` (`None` for the whole range) is loaded and durable.
     async fn advance(
         &mut self,
         upto: Option<Bytes>,
@@ -211,26 +234,29 @@ pub trait LoadProgress: Send {
     ) -> Result<(), Fault>;
 }
 
-/// A client of one member whose history is a log. See the module.
+/// A client of one log-based member.
 ///
-/// Every method may be called again after a failure or a crash, with the same arguments (idempotent), and may be dropped at any
-/// await: the member then stops by itself. Errors that pass by themselves are `Unavailable`; everything else fails the task.
+/// Every method is idempotent: it may be called again with the same arguments after a failure or a
+/// crash. Every method may also be dropped at any await, and the member then stops on its own.
+/// Transient errors are `Unavailable`. Any other error fails the task.
 #[async_trait]
 pub trait LoggedSource: Debug + Send + Sync {
-    /// Looks whether, and how, everything on the member can be backed up, and how its holds stand. Nothing is changed.
+    /// Checks whether and how everything on the member can be backed up, and reports its holds.
+    /// Changes nothing.
     async fn check(&self) -> Result<MemberCheck, Fault> {
         Ok(MemberCheck::default())
     }
 
-    /// The databases, tables and patterns of the target that stand for nothing on the member, as far as that can be told quickly: whoever
-    /// asks is waiting. [`LoggedSource::begin`] looks again.
+    /// Returns the target's databases, tables and patterns that match nothing on the member. This
+    /// is only a quick check, because the user is waiting. [`LoggedSource::begin`] checks again.
     async fn missing(&self, target: &Target) -> Result<Vec<TableName>, Fault> {
         let _ = target;
         Ok(Vec::new())
     }
 
-    /// Of some endings those with which the name of one of these tables is taken on the member, by whatever it is; the empty one stands for the names as they
-    /// are. Whoever asks is waiting.
+    /// Returns the suffixes in `endings` for which the name of one of `tables` is taken on the
+    /// member, by an object of any kind. The empty suffix stands for the unchanged names. The user
+    /// is waiting for the result.
     async fn taken_endings(
         &self,
         tables: &[TableName],
@@ -240,8 +266,8 @@ pub trait LoggedSource: Debug + Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Places the hold, or finds it in place, describes the member and cuts it. `HistoryGone` if the parent's hold is lost: the chain is
-    /// broken.
+    /// Places the hold if necessary, describes the member and splits it into spans. Fails with
+    /// `HistoryGone` if the parent's hold is lost, which breaks the chain.
     async fn begin(&self, backup: &LoggedBackup) -> Result<Vec<LoggedRelation>, Fault>;
 
     /// Reads a range of a relation.
@@ -253,9 +279,11 @@ pub trait LoggedSource: Debug + Send + Sync {
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault>;
 
-    /// Settles a database, whose other relations are `planned`; the whole span is one step. The last object that it writes is the
-    /// database's catalog, by [`LayerWriter::catalog`]. What cannot be read for a reason of its own, be it the database, is a problem of the job, and
-    /// the layer is made without it: see [`holdfast_types::MissingObjects`].
+    /// Settles a database, whose other relations are `planned`. The whole span is one step. The
+    /// last object written must be the database's catalog file, through [`LayerWriter::catalog`].
+    ///
+    /// If an object, or the database itself, is unreadable for a reason specific to it, the job
+    /// records a problem and the layer omits it. See [`holdfast_types::MissingObjects`].
     async fn settle(
         &self,
         backup: &LoggedBackup,
@@ -264,9 +292,11 @@ pub trait LoggedSource: Debug + Send + Sync {
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<SettledDatabase, Fault>;
 
-    /// Makes one layer of those of a reader, which follow one another: what a backup would have written of a database that was taken on the layer before
-    /// the first of them, and ended where the last one does, without history. The member is not asked. The last object that is written is the
-    /// database's catalog, as in [`LoggedSource::settle`]. One that is dropped is a database that the last layer was made without, and so is the new one.
+    /// Merges a database's consecutive layers from `layer_reader` into one, without contacting the
+    /// member. The result equals a single incremental without history that covers the same period.
+    /// The last object written must be the database's catalog file, as in [`LoggedSource::settle`].
+    ///
+    /// If `database` is marked as dropped, the last layer omits it, and so does the new layer.
     async fn compact(
         &self,
         compaction: &LoggedCompaction,
@@ -281,23 +311,26 @@ pub trait LoggedSource: Debug + Send + Sync {
         ))
     }
 
-    /// History up to `to` may go, and the hold stays.
+    /// Advances the hold, which releases the history up to `to`.
     async fn advance_hold(&self, hold: HoldId, to: Position) -> Result<(), Fault>;
 
-    /// Looks how a hold stands, once for each of its parts on the member; nothing if it is not there, which ends a chain that goes on with it. One that
-    /// keeps more than it may is given up: `HistoryGone` then. Called now and then as long as there is a hold, whether a job uses it or not.
+    /// Returns the status of each part of a hold on the member. An empty result means that the hold
+    /// is gone, which ends the chain that depends on it. If the hold exceeds its budget, drops it
+    /// and fails with `HistoryGone`.
+    ///
+    /// This is called periodically for every hold, whether or not a job uses it.
     async fn look_after_hold(&self, hold: HoldId) -> Result<Vec<HoldStatus>, Fault>;
 
-    /// Looks how all holds of Holdfast on the member stand, whichever cluster made them.
+    /// Returns the status of all Holdfast holds on the member, from any cluster.
     async fn look_at_holds(&self) -> Result<Vec<HoldStatus>, Fault> {
         Ok(Vec::new())
     }
 
-    /// Ends a hold; one that does not exist is no error.
+    /// Releases a hold. Succeeds if the hold does not exist.
     async fn release(&self, hold: HoldId) -> Result<(), Fault>;
 
-    /// Looks what a restore would make of every object: as it was, with a difference, or not at all, and then what mends it. Nothing is
-    /// changed.
+    /// Reports for every object whether a restore would recreate it exactly, with a difference, or
+    /// not at all, and gives the remedy. Changes nothing.
     async fn check_restore(
         &self,
         restore: &LoggedRestore,
@@ -310,7 +343,8 @@ pub trait LoggedSource: Debug + Send + Sync {
         ))
     }
 
-    /// Reads how the objects are made that there were at the end of the last layer. The member is not asked.
+    /// Returns the definitions of the objects that existed at the end of the last layer, without
+    /// contacting the member.
     async fn definitions(
         &self,
         layer_reader: &dyn LayerReader,
@@ -322,14 +356,15 @@ pub trait LoggedSource: Debug + Send + Sync {
         ))
     }
 
-    /// Checks that everything can be restored, makes what the rows go into, invisible to applications, and cuts the work.
+    /// Checks that everything can be restored, creates the target objects hidden from applications,
+    /// and splits the load into spans.
     async fn begin_restore(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault>;
 
-    /// Loads a range of a relation, each row exactly once however often it is called.
+    /// Loads a range of a relation. Each row is loaded exactly once, even across repeated calls.
     async fn load(
         &self,
         restore: &LoggedRestore,
@@ -339,13 +374,14 @@ pub trait LoggedSource: Debug + Send + Sync {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault>;
 
-    /// Builds what comes after the rows, compares what was loaded, and makes everything visible at once.
+    /// Builds the objects that follow the rows, verifies the loaded data, and makes everything
+    /// visible at once.
     async fn finish_restore(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault>;
 
-    /// Undoes a restore that is not visible yet. Nothing to undo is no error.
+    /// Undoes a restore that is not yet visible. Succeeds if there is nothing to undo.
     async fn discard_restore(&self, job: JobId) -> Result<(), Fault>;
 }

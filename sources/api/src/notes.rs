@@ -1,21 +1,22 @@
-//! What whoever asked for a job should know, though the job goes on.
+//! Notes for the user about a job that continues.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::cmp::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Notes that wait to be taken at once: more are dropped, and that is noted.
+/// The maximum number of pending notes. Further notes are dropped, and one last note reports that.
 const WAITING: usize = 200;
-/// The same of problems.
+/// The maximum number of pending problems.
 const MOST_PROBLEMS: usize = 1000;
 
-/// Where a source puts what did not go as usual, in words for people: an extension of another version, a constraint that rows do not
-/// fulfil, the mode of a backup and why. Whoever runs the job takes them from time to time, and keeps them with it. Clones share them.
+/// Collects human-readable notes about anything unusual in a job: a different extension version, a
+/// constraint that rows violate, or the backup mode and its reason. The job's runner takes them
+/// periodically and stores them with the job. Clones share the notes.
 ///
-/// The same is noted again when a step is done again; it is kept once.
+/// A repeated step repeats its notes, but the job keeps each only once.
 ///
-/// A **problem** is a note of something that is missing at the end: an object that is not in the backup, or that is not restored. Jobs count
-/// them.
+/// A **problem** is a note about an object that is missing from the backup, or was not restored.
+/// Jobs count their problems.
 #[derive(Debug, Clone, Default)]
 pub struct Notes {
     waiting: Arc<Mutex<Vec<Note>>>,
@@ -23,17 +24,17 @@ pub struct Notes {
     is_strict: bool,
 }
 
-/// Something that was noted.
+/// A note for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
-    /// What, for people.
+    /// The human-readable text.
     pub text: String,
-    /// Whether something is missing at the end.
+    /// Whether the note reports something that is missing from the result.
     pub is_problem: bool,
 }
 
 impl Notes {
-    /// Notes of a job that fails at its first problem.
+    /// Creates the notes for a job that fails at its first problem.
     #[must_use]
     pub fn strict() -> Self {
         Self {
@@ -52,19 +53,20 @@ impl Notes {
         self.is_strict
     }
 
-    /// Notes that something is missing at the end, and why; `mend` is the statement or command that brings it.
+    /// Records that something is missing from the result, and why. `mend` is the statement or
+    /// command that fixes it.
     ///
     /// # Errors
-    /// `FailedPrecondition` with the same words if the job is strict.
+    /// Fails with `FailedPrecondition` and the same text if the job is strict.
     pub fn problem(&self, what: impl Into<String>, mend: Option<&str>) -> Result<(), Fault> {
         self.tell(what.into(), mend, true)
     }
 
-    /// Notes that something is there, and less than it was: a constraint that does not vouch for old rows, a view without its rows. No problem is
-    /// counted for it.
+    /// Records that an object exists but is incomplete, such as a constraint that is not validated
+    /// for existing rows, or a view without its rows. This does not count as a problem.
     ///
     /// # Errors
-    /// As [`Notes::problem`].
+    /// The same as [`Notes::problem`].
     pub fn difference(&self, what: impl Into<String>, mend: Option<&str>) -> Result<(), Fault> {
         self.tell(what.into(), mend, false)
     }
@@ -85,12 +87,12 @@ impl Notes {
         Ok(())
     }
 
-    /// Notes something.
+    /// Adds a note.
     pub fn add(&self, text: impl Into<String>) {
         self.push(text.into(), false);
     }
 
-    /// Problems have room of their own: notes do not crowd them out.
+    /// Adds a note or a problem. Problems have a separate limit, so notes cannot crowd them out.
     fn push(&self, text: String, is_problem: bool) {
         let mut notes = self.lock();
         let most = if is_problem { MOST_PROBLEMS } else { WAITING };
@@ -103,19 +105,19 @@ impl Notes {
         notes.push(Note { text, is_problem });
     }
 
-    /// Whether nothing was noted since it was taken last.
+    /// Whether no notes are pending.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lock().is_empty()
     }
 
-    /// The texts of what was noted since it was taken last.
+    /// Removes the pending notes and returns their texts.
     #[must_use]
     pub fn take(&self) -> Vec<String> {
         self.take_all().into_iter().map(|note| note.text).collect()
     }
 
-    /// What was noted since it was taken last.
+    /// Removes and returns the pending notes.
     #[must_use]
     pub fn take_all(&self) -> Vec<Note> {
         std::mem::take(&mut *self.lock())

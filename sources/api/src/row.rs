@@ -1,10 +1,10 @@
-//! Rows as sources give and take them.
+//! The rows that sources read and load.
 
 use bytes::Bytes;
 use holdfast_types::Position;
 use std::fmt;
 
-/// What a row version says.
+/// The content of a row version.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Change {
     /// The row has this content.
@@ -20,12 +20,12 @@ pub struct Row {
     pub key: Bytes,
     /// When this version was committed.
     pub position: Position,
-    /// What it says.
+    /// The new content, or a deletion.
     pub change: Change,
 }
 
 impl Row {
-    /// Bytes of key and value: what progress and part sizes are measured in.
+    /// Returns the size of the key and value, in bytes. Progress and part sizes use this measure.
     #[must_use]
     pub fn logical_len(&self) -> usize {
         self.key.len()
@@ -37,7 +37,7 @@ impl Row {
 }
 
 impl fmt::Debug for Row {
-    /// Row values never reach a log.
+    /// Omits the row's value, which must never reach a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Row({} bytes at {})", self.logical_len(), self.position)
     }
@@ -52,5 +52,6 @@ impl fmt::Debug for Change {
     }
 }
 
-/// Rows in the order of (key ascending, position descending): the newest version of a key comes first.
+/// Rows sorted by key ascending, then position descending, so the newest version of a key comes
+/// first.
 pub type RowBatch = Vec<Row>;

@@ -13,12 +13,13 @@ use std::sync::Arc;
 use crate::logged::LoggedSource;
 use crate::row::RowBatch;
 
-/// What a source can do. A job that needs more is refused at submission.
+/// The features that a source supports. A job that needs others is rejected at submission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capabilities {
-    /// Reads as of a past position are possible, so that a backup can be AS OF a time.
+    /// The source can read at a past position, so a backup can be AS OF a time.
     pub time_travel: bool,
-    /// The versions between two positions can be read, so that incrementals and history are possible.
+    /// The source can read the versions between two positions, which incrementals and history
+    /// require.
     pub changes: bool,
     /// Rows can be written back.
     pub restore: bool,
@@ -27,25 +28,26 @@ pub struct Capabilities {
 /// A read of part of a relation.
 #[derive(Debug, Clone)]
 pub struct ReadRequest {
-    /// Which relation.
+    /// The relation to read.
     pub relation: RelationId,
-    /// Which keys. A resumed read passes the same end and a later start.
+    /// The keys to read. A resumed read passes the same end and a later start.
     pub range: KeyRange,
-    /// Which versions. With `after: None` the rows visible at `upto`, deleted ones left out; otherwise what changed in
-    /// `(after, upto]`, deletions included: the last version of each key, or with `history` every version.
+    /// The versions to read. With `after: None`, reads the rows visible at `upto`, without deleted
+    /// ones. Otherwise reads the changes in `(after, upto]`, including deletions: the last version
+    /// of each key, or every version with `history`.
     pub window: Window,
 }
 
-/// Batches of rows in order; the stream ends at the end of the range. Memory is bounded by one batch at a time; a batch
-/// never splits the versions of one key.
+/// A stream of ordered row batches that ends at the end of the range. It holds one batch in memory
+/// at a time. A batch never splits the versions of one key.
 pub type RowStream = BoxStream<'static, Result<RowBatch, Fault>>;
 
-/// A table that a restore makes.
+/// A table that a restore creates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreTable {
     /// The relation as the backup described it.
     pub relation: Relation,
-    /// The name that it gets.
+    /// The restored table's name.
     pub name: TableName,
 }
 
@@ -54,39 +56,44 @@ pub struct RestoreTable {
 pub struct Fingerprint {
     /// Visible rows.
     pub rows: RowCount,
-    /// Bytes of their keys and values.
+    /// The size of their keys and values, in bytes.
     pub bytes: ByteCount,
-    /// Byte-wise sum (mod 2^256, little endian) of the BLAKE3 digests of every row's `key length (u32 LE) ‖ key ‖ value`, so that
-    /// spans can be summed in any order.
+    /// Byte-wise sum (mod 2^256, little endian) of the BLAKE3 digests of every row's `key length
+    /// (u32 LE) ‖ key ‖ value`, so that spans can be summed in any order.
     pub digest: Digest,
 }
 
 /// A client of one member.
 ///
-/// Every method may be called again after a failure or a crash, with the same arguments and the same result (idempotent),
-/// and may be dropped at any await (cancel-safe): the member then stops by itself. Errors that pass by themselves are
-/// `Unavailable`; everything else fails the task. Deadlines are the implementation's.
+/// Every method is idempotent: after a failure or a crash, it may be called again with the same
+/// arguments and has the same result. Every method is cancel-safe: it may be dropped at any await,
+/// and the member then stops on its own. Transient errors are `Unavailable`. Any other error fails
+/// the task. The implementation sets the deadlines.
 #[async_trait]
 pub trait Source: Debug + Send + Sync {
-    /// What the source can do.
+    /// Returns the source's capabilities.
     fn capabilities(&self) -> Capabilities;
 
-    /// The member's present position. It also moves the member's clock to at least `at_least`, so that everything committed
-    /// later lies after it; refused with `FailedPrecondition` if that is further in the future than the member's bound.
+    /// Returns the member's current position. Also advances the member's clock to `at_least`, so
+    /// that all later commits come after it. Fails with `FailedPrecondition` if `at_least` is
+    /// further in the future than the member allows.
     async fn position(&self, at_least: Position) -> Result<Position, Fault>;
 
-    /// Keeps all history after `at` from being discarded until released. `HistoryGone` if some already is.
+    /// Retains all history after `at` until the hold is released. Fails with `HistoryGone` if some
+    /// of it was already discarded.
     async fn hold(&self, hold: HoldId, at: Position) -> Result<(), Fault>;
 
-    /// Ends a hold; one that does not exist is no error.
+    /// Releases a hold. Succeeds if the hold does not exist.
     async fn release(&self, hold: HoldId) -> Result<(), Fault>;
 
-    /// The relations of the target as of a position, sorted by id. Names in the target that do not exist are `NotFound`.
+    /// Returns the target's relations at a position, sorted by id. Fails with `NotFound` if a name
+    /// in the target does not exist.
     async fn describe(&self, target: &Target, at: Position) -> Result<Vec<Relation>, Fault>;
 
-    /// The relations of the target that were dropped in `(after, upto]`, with [`Relation::dropped_at`] set, sorted by id: a
-    /// layer with history holds them up to that position. Names that do not exist are no error. `HistoryGone` if the window starts
-    /// before the GC threshold.
+    /// Returns the target's relations that were dropped in `(after, upto]`, sorted by id and with
+    /// [`Relation::dropped_at`] set. A layer with history contains them up to that position.
+    /// Unknown names are ignored. Fails with `HistoryGone` if the window starts before the GC
+    /// threshold.
     async fn dropped(
         &self,
         target: &Target,
@@ -97,10 +104,12 @@ pub trait Source: Debug + Send + Sync {
         Ok(Vec::new())
     }
 
-    /// The databases of the target themselves, sorted by id: relations without rows whose name has no table, with ids that no other
-    /// relation of the member ever has. Those that exist at `upto`, and with `after` also those dropped in `(after, upto]`. Names that
-    /// do not exist are no error, and a target of tables has no databases. A source whose databases cannot be without tables has
-    /// nothing to tell.
+    /// Returns the target's databases that exist at `upto`, sorted by id. With `after`, also
+    /// returns those dropped in `(after, upto]`. Each is a relation with no rows and no table name,
+    /// whose id is never used by another relation of the member.
+    ///
+    /// Unknown names are ignored, and a target of tables has no databases. A source whose databases
+    /// cannot be empty may return nothing.
     async fn describe_databases(
         &self,
         target: &Target,
@@ -111,10 +120,10 @@ pub trait Source: Debug + Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Names of all databases as of a position.
+    /// Returns the names of all databases at a position.
     async fn databases(&self, at: Position) -> Result<Vec<String>, Fault>;
 
-    /// The databases, tables and patterns of the target that stand for nothing at present.
+    /// Returns the target's databases, tables and patterns that currently match nothing.
     async fn missing(&self, target: &Target) -> Result<Vec<TableName>, Fault> {
         let now = self.position(Hlc::ZERO.into()).await?;
         let singles: Vec<(TableName, Target)> = match target {
@@ -142,8 +151,9 @@ pub trait Source: Debug + Send + Sync {
         Ok(missing)
     }
 
-    /// Cuts what a window holds of a relation into ranges of about `target_bytes`, in order, from the open start to the
-    /// open end without gap or overlap, each with its estimated bytes.
+    /// Splits a relation's data in `window` into ordered ranges of about `target_bytes`, each with
+    /// its estimated size. The ranges run from the open start to the open end without gap or
+    /// overlap.
     async fn plan(
         &self,
         relation: RelationId,
@@ -151,13 +161,13 @@ pub trait Source: Debug + Send + Sync {
         target_bytes: ByteCount,
     ) -> Result<Vec<(KeyRange, ByteCount)>, Fault>;
 
-    /// Reads rows. `HistoryGone` if the window starts before the GC threshold.
+    /// Reads rows. Fails with `HistoryGone` if the window starts before the GC threshold.
     async fn read(&self, request: ReadRequest) -> Result<RowStream, Fault>;
 
-    /// Makes the tables of a restore, and the databases that are listed themselves, invisible to the application until
-    /// [`Source::publish`]. `AlreadyExists` if a name is
-    /// taken by something that this restore did not make. With `into_existing` the databases must exist (`NotFound`);
-    /// without, they must not (`AlreadyExists`).
+    /// Creates a restore's tables and explicitly listed databases, hidden from the application
+    /// until [`Source::publish`]. Fails with `AlreadyExists` if a name is taken by an object that
+    /// this restore did not create. With `into_existing` the databases must exist (`NotFound`).
+    /// Without it they must not (`AlreadyExists`).
     async fn prepare_restore(
         &self,
         job: JobId,
@@ -165,11 +175,11 @@ pub trait Source: Debug + Send + Sync {
         into_existing: bool,
     ) -> Result<(), Fault>;
 
-    /// Writes rows of a prepared table (`Put`s only, each key once, in order); writing the same rows again changes nothing.
-    /// Durable when it returns.
+    /// Durably writes rows to a prepared table. The rows must be `Put`s, in key order and with each
+    /// key once. Writing the same rows again changes nothing.
     async fn load(&self, job: JobId, table: &TableName, rows: RowBatch) -> Result<(), Fault>;
 
-    /// Count and digest of what a prepared or published table holds.
+    /// Returns the row count and digest of a prepared or published table.
     async fn fingerprint(
         &self,
         job: Option<JobId>,
@@ -181,23 +191,25 @@ pub trait Source: Debug + Send + Sync {
     /// Makes all tables of a restore visible at once. Idempotent.
     async fn publish(&self, job: JobId) -> Result<(), Fault>;
 
-    /// Undoes an unpublished restore: its tables, and the databases that it made. Idempotent; nothing to undo is no error.
+    /// Removes the tables and databases that an unpublished restore created. Idempotent, and
+    /// succeeds if there is nothing to undo.
     async fn discard_restore(&self, job: JobId) -> Result<(), Fault>;
 }
 
-/// Makes clients of members.
+/// Creates clients of members.
 pub trait SourceFactory: Debug + Send + Sync {
-    /// A client of a member; connecting is lazy. `Unsupported` for a kind that this build does not serve.
+    /// Creates a client of a member, which connects lazily. Fails with `Unsupported` if this build
+    /// does not support the kind.
     ///
     /// # Errors
-    /// A malformed address or an unknown kind.
+    /// The address is malformed or the kind is unknown.
     fn member(&self, kind: SourceKind, member: &MemberRecord) -> Result<Arc<dyn Source>, Fault>;
 
-    /// A client of a member of a kind whose history is a log ([`SourceKind::is_logged`]); connecting is lazy. `Unsupported` for a kind
-    /// that this build does not serve.
+    /// Creates a client of a log-based member ([`SourceKind::is_logged`]), which connects lazily.
+    /// Fails with `Unsupported` if this build does not support the kind.
     ///
     /// # Errors
-    /// A malformed address or an unknown kind.
+    /// The address is malformed or the kind is unknown.
     fn logged(
         &self,
         kind: SourceKind,
@@ -213,7 +225,7 @@ pub trait SourceFactory: Debug + Send + Sync {
     }
 }
 
-/// The key that follows `key` directly in memcmp order: where a read resumes after `key`.
+/// Returns the key directly after `key` in memcmp order. A read resumes there after `key`.
 #[must_use]
 pub fn successor(key: &[u8]) -> Bytes {
     let mut next = Vec::with_capacity(key.len() + 1);

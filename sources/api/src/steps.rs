@@ -1,28 +1,29 @@
-//! What a source is busy with where no rows are counted.
+//! Progress reporting for work that is not measured in rows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Steps under way that are named at most.
+/// The maximum number of running steps that are listed by name.
 const NAMED: usize = 8;
 
-/// The longest name of one, in bytes.
+/// The maximum length of a step's name, in bytes.
 const LONGEST_NAME: usize = 200;
 
-/// How far a phase of a task is: the indexes of a restore, the relations that a backup copies whole.
+/// The progress of one phase of a task, such as building a restore's indexes or copying a backup's
+/// relations in full.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StepProgress {
-    /// The phase, in words for people: `indexes of database bank`.
+    /// A human-readable name for the phase: `indexes of database bank`.
     pub phase: String,
-    /// Steps that are done.
+    /// The number of finished steps.
     pub done: u64,
-    /// All steps; zero where they are not counted.
+    /// The total number of steps, or zero if they are not counted.
     pub total: u64,
-    /// Bytes of what the done steps were about.
+    /// The bytes that the finished steps covered.
     pub bytes_done: u64,
-    /// Bytes of what all steps are about; zero where that is not known.
+    /// The bytes that all steps cover, or zero if unknown.
     pub bytes_total: u64,
-    /// Steps that are under way, or what is waited for.
+    /// The names of the running steps, or of what the task is waiting for.
     pub now: Vec<String>,
 }
 
@@ -30,7 +31,7 @@ pub struct StepProgress {
 #[derive(Debug, Default)]
 struct StepsState {
     progress: Option<StepProgress>,
-    /// How far steps under way are, in bytes.
+    /// The progress of each running step, in bytes.
     reached: BTreeMap<String, u64>,
     changes: u64,
 }
@@ -46,7 +47,8 @@ impl StepsState {
     }
 }
 
-/// Where a source says what it is busy with: whoever runs the task shows it, and keeps nothing of it. Clones share it.
+/// The handle through which a source reports its current activity. The task's runner displays it
+/// but does not store it. Clones share the state.
 #[derive(Debug, Clone, Default)]
 pub struct Steps(Arc<Mutex<StepsState>>);
 
@@ -61,7 +63,7 @@ impl Steps {
         state.changes += 1;
     }
 
-    /// A phase of so many steps begins, about so many bytes; zero where that is not known.
+    /// Begins a phase of `total` steps that cover `bytes_total` bytes. Zero means unknown.
     pub fn begin(&self, phase: impl Into<String>, total: u64, bytes_total: u64) {
         let phase = phase.into();
         self.lock().reached.clear();
@@ -75,7 +77,7 @@ impl Steps {
         });
     }
 
-    /// A step begins. Several may be under way.
+    /// Records the start of a step. Several steps may run at once.
     pub fn started(&self, name: &str) {
         let name = short(name);
         self.change(|progress| {
@@ -85,14 +87,14 @@ impl Steps {
         });
     }
 
-    /// A step under way has come through so many of its bytes.
+    /// Records how many of its bytes a running step has processed.
     pub fn reached(&self, name: &str, bytes: u64) {
         let mut state = self.lock();
         state.reached.insert(short(name).to_owned(), bytes);
         state.changes += 1;
     }
 
-    /// A step is done, that was about so many bytes.
+    /// Records the end of a step that covered `bytes` bytes.
     pub fn ended(&self, name: &str, bytes: u64) {
         let mut state = self.lock();
         state.forget(short(name));
@@ -102,19 +104,19 @@ impl Steps {
         state.changes += 1;
     }
 
-    /// A step is not done, and the phase goes on.
+    /// Removes a step without counting it as done. The phase continues.
     pub fn given_up(&self, name: &str) {
         let mut state = self.lock();
         state.forget(short(name));
         state.changes += 1;
     }
 
-    /// Bytes were done in the middle of a step.
+    /// Adds bytes that were processed in the middle of a step.
     pub fn moved(&self, bytes: u64) {
         self.change(|progress| progress.bytes_done += bytes);
     }
 
-    /// Nothing is under way any more.
+    /// Clears all progress.
     pub fn clear(&self) {
         let mut state = self.lock();
         state.progress = None;
@@ -122,7 +124,7 @@ impl Steps {
         state.changes += 1;
     }
 
-    /// What is under way, and how often that has changed.
+    /// Returns the current progress and the number of changes so far.
     #[must_use]
     pub fn look(&self) -> (Option<StepProgress>, u64) {
         let state = self.lock();

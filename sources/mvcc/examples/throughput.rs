@@ -1,4 +1,5 @@
-//! Prints how fast a member scans and loads: in the process and over loopback, beside a plain copy of the same bytes.
+//! Measures how fast a member scans and loads, in process and over loopback, compared with a plain
+//! copy of the same bytes.
 //!
 //! `cargo run --release -p holdfast-mvcc --example throughput [-- <MiB>]`
 

@@ -1,7 +1,8 @@
-//! Databases and tables, with the history of their coming and going: pure data, changed by methods that know the rules.
+//! Databases and tables, with the positions at which they were created and dropped. This is pure
+//! data, and its methods enforce the rules.
 //!
-//! A record stays after its thing was dropped, until garbage collection has passed that position: so the catalogue can be described as of
-//! any position that can be read.
+//! The record of a dropped object stays until garbage collection passes the drop. The catalogue can
+//! therefore be described at any readable position.
 
 mod databases;
 
@@ -11,20 +12,21 @@ use holdfast_types::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The longest name of a database or table, in bytes.
+/// The maximum length of a database or table name, in bytes.
 const MAX_NAME_LENGTH: usize = 128;
 
-/// The longest definition of a table, in bytes: definitions travel in plans and manifests.
+/// The maximum length of a table definition, in bytes. Definitions are included in plans and
+/// manifests.
 const MAX_DEFINITION_LENGTH: usize = 1024 * 1024;
 
-/// Whether a thing is to be seen.
+/// The visibility of a database or table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Visibility {
-    /// From its creation on.
+    /// Visible since its creation.
     Online,
-    /// Not yet: a restore is filling it.
+    /// Not yet visible, because a restore is loading it.
     Restoring(JobId),
-    /// Never: its restore was undone; what is left of it goes to garbage collection.
+    /// Never visible, because its restore was undone. Garbage collection removes the remains.
     Discarded,
 }
 
@@ -42,7 +44,7 @@ pub(crate) struct DatabaseRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RelationRecord {
     pub(crate) name: TableName,
-    /// Zero while a restore fills it.
+    /// Zero while a restore loads the table.
     pub(crate) created_at: Hlc,
     pub(crate) dropped_at: Option<Hlc>,
     pub(crate) visibility: Visibility,
@@ -61,7 +63,7 @@ impl DatabaseRecord {
 }
 
 impl RelationRecord {
-    /// Whether an application sees it at a position.
+    /// Whether the table is visible to applications at `at`.
     pub(crate) fn is_visible(&self, at: Hlc) -> bool {
         is_visible(self.visibility, self.created_at, self.dropped_at, at)
     }
@@ -97,14 +99,14 @@ fn is_visible(
 pub(crate) struct Catalogue {
     pub(crate) databases: BTreeMap<u64, DatabaseRecord>,
     pub(crate) relations: BTreeMap<RelationId, RelationRecord>,
-    /// The next id to give; ids are never given twice.
+    /// The next id to assign. Ids are never reused.
     pub(crate) next_id: u64,
     live_databases: BTreeMap<DatabaseName, u64>,
     live_tables: BTreeMap<TableName, RelationId>,
 }
 
 impl Catalogue {
-    /// The catalogue with these records.
+    /// Creates a catalogue from its records.
     pub(crate) fn new(
         databases: BTreeMap<u64, DatabaseRecord>,
         relations: BTreeMap<RelationId, RelationRecord>,
@@ -120,19 +122,19 @@ impl Catalogue {
         catalogue
     }
 
-    /// The table that has a name now, visible or being restored.
+    /// Returns the table that currently has this name, whether visible or being restored.
     pub(crate) fn live_table(&self, name: &TableName) -> Option<(RelationId, &RelationRecord)> {
         let id = self.live_tables.get(name)?;
         Some((*id, self.relations.get(id)?))
     }
 
-    /// The table that an application means by a name at a position.
+    /// Returns the table that was visible under this name at `at`.
     pub(crate) fn table_at(
         &self,
         name: &TableName,
         at: Hlc,
     ) -> Result<(RelationId, &RelationRecord), Fault> {
-        // The usual case first: the present table of that name.
+        // Try the common case first: the current table of that name.
         self.live_table(name)
             .filter(|(_, record)| record.is_visible(at))
             .or_else(|| {
@@ -144,7 +146,7 @@ impl Catalogue {
             .ok_or_else(|| no_table(name))
     }
 
-    /// The table that an application may write now.
+    /// Returns the id of a table that applications may currently write.
     pub(crate) fn writable_table(&self, name: &TableName) -> Result<RelationId, Fault> {
         match self.live_table(name) {
             Some((id, record)) if record.visibility == Visibility::Online => Ok(id),
@@ -156,7 +158,7 @@ impl Catalogue {
         }
     }
 
-    /// The table that a restore fills.
+    /// Returns the id of a table that `job` is restoring.
     pub(crate) fn loadable_table(&self, job: JobId, name: &TableName) -> Result<RelationId, Fault> {
         match self.live_table(name) {
             Some((id, record)) if record.visibility == Visibility::Restoring(job) => Ok(id),
@@ -172,7 +174,7 @@ impl Catalogue {
         }
     }
 
-    /// Makes a database.
+    /// Creates a database.
     pub(crate) fn create_database(&mut self, name: &str, at: Hlc) -> Result<(), Fault> {
         check_database_name(name)?;
         if self.live_databases.contains_key(name) {
@@ -189,7 +191,7 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Makes a table in a database that exists.
+    /// Creates a table in an existing database.
     pub(crate) fn create_table(
         &mut self,
         name: &TableName,
@@ -257,7 +259,7 @@ impl Catalogue {
         Ok(())
     }
 
-    /// The names of the databases at a position, sorted.
+    /// Returns the sorted names of the databases at `at`.
     pub(crate) fn databases_at(&self, at: Hlc) -> Vec<DatabaseName> {
         let mut names: Vec<_> = self
             .databases
@@ -269,7 +271,7 @@ impl Catalogue {
         names
     }
 
-    /// The relations of a target at a position, sorted by id. Names that do not exist are an error.
+    /// Returns the target's relations at `at`, sorted by id. Fails if a name does not exist.
     pub(crate) fn describe(&self, target: &Target, at: Hlc) -> Result<Vec<Relation>, Fault> {
         match target {
             Target::Source => {}
@@ -301,7 +303,7 @@ impl Catalogue {
             .collect())
     }
 
-    /// The relations of a target that were dropped in `(after, upto]`, sorted by id.
+    /// Returns the target's relations that were dropped in `(after, upto]`, sorted by id.
     pub(crate) fn dropped(&self, target: &Target, after: Hlc, upto: Hlc) -> Vec<Relation> {
         self.relations
             .iter()
@@ -316,7 +318,8 @@ impl Catalogue {
             .collect()
     }
 
-    /// Makes the tables of a restore, and without `into_existing` their databases. Repeating it changes nothing.
+    /// Creates the tables of a restore, and their databases unless `into_existing` is set.
+    /// Idempotent.
     pub(crate) fn prepare(
         &mut self,
         job: JobId,
@@ -395,7 +398,8 @@ impl Catalogue {
         }
     }
 
-    /// Makes everything that a restore prepared visible from a position on; `false` if there was nothing.
+    /// Makes everything that a restore prepared visible from `at`. Returns `false` if there was
+    /// nothing to publish.
     pub(crate) fn publish(&mut self, job: JobId, at: Hlc) -> bool {
         let mut any = false;
         for record in self.relations.values_mut() {
@@ -413,8 +417,8 @@ impl Catalogue {
         any
     }
 
-    /// Undoes what a restore prepared and did not publish: names are free at once, rows go to garbage collection. Gives the tables
-    /// whose rows are still to be removed.
+    /// Undoes an unpublished restore. Its names are freed immediately, and garbage collection
+    /// removes its rows. Returns the tables whose rows must still be removed.
     pub(crate) fn discard(&mut self, job: JobId) -> Vec<RelationId> {
         for record in self.relations.values_mut() {
             if record.visibility == Visibility::Restoring(job) {
@@ -433,7 +437,7 @@ impl Catalogue {
             .collect()
     }
 
-    /// The tables of which nothing can be read any more once garbage is collected up to a threshold.
+    /// Returns the tables that become unreadable once garbage is collected up to `threshold`.
     pub(crate) fn dead_tables(&self, threshold: Hlc) -> Vec<RelationId> {
         self.relations
             .iter()
@@ -447,13 +451,13 @@ impl Catalogue {
             .collect()
     }
 
-    /// Forgets a table whose rows are gone.
+    /// Removes the record of a table whose rows are gone.
     pub(crate) fn forget_table(&mut self, id: RelationId) {
         self.relations.remove(&id);
         self.index();
     }
 
-    /// Forgets databases that no readable position sees.
+    /// Removes the records of databases that are not visible at any readable position.
     pub(crate) fn forget_databases(&mut self, threshold: Hlc) {
         self.databases
             .retain(|_, record| record.dropped_at.is_none_or(|dropped| dropped > threshold));
@@ -506,7 +510,7 @@ impl Catalogue {
     }
 }
 
-/// The way out when a name is not there.
+/// The hint for a name that does not exist.
 const LIST: &str = "list what a member holds with `holdfast mvcc status --member HOST:PORT`";
 
 fn no_table(name: &TableName) -> Fault {
@@ -568,7 +572,7 @@ fn check_database_name(name: &str) -> Result<(), Fault> {
 
 fn check_table_name(name: &TableName) -> Result<(), Fault> {
     check_database_name(&name.database)?;
-    // A table may hold dots: a name is split at the first one.
+    // A table name may contain dots, because a qualified name is split at the first one.
     check_name("table", &name.table, "-.")
 }
 

@@ -15,14 +15,15 @@ use crate::wire;
 
 /// An application's client of one member. Clones share the connection.
 ///
-/// Calls that change something fail with `Unknown` when their answer is lost: it may or may not have happened.
+/// If the response to a modifying call is lost, the call fails with `Unknown`. It may or may not
+/// have taken effect.
 #[derive(Debug, Clone)]
 pub struct MvccClient {
     member: RemoteMember,
 }
 
 impl MvccClient {
-    /// A client of the member at an address (`host:port`); connecting is lazy.
+    /// Creates a client of the member at `address` (`host:port`). It connects lazily.
     ///
     /// # Errors
     /// The address is malformed.
@@ -31,16 +32,16 @@ impl MvccClient {
         Ok(Self { member })
     }
 
-    /// The member as a backup sees it.
+    /// Returns the member's interface for backups.
     #[must_use]
     pub fn source(&self) -> &RemoteMember {
         &self.member
     }
 
-    /// Waits for an answer from the member.
+    /// Checks that the member responds.
     ///
     /// # Errors
-    /// There is none.
+    /// The member does not respond.
     pub async fn ping(&self) -> Result<(), Fault> {
         self.member
             .link()
@@ -52,7 +53,7 @@ impl MvccClient {
             .map(|_| ())
     }
 
-    /// The member's present position.
+    /// Returns the member's current position.
     ///
     /// # Errors
     /// The member cannot be reached.
@@ -60,10 +61,10 @@ impl MvccClient {
         hlc(self.member.position(Position::Hlc(Hlc::ZERO)).await?)
     }
 
-    /// Makes a database.
+    /// Creates a database.
     ///
     /// # Errors
-    /// The name is taken, or illegal.
+    /// The name is taken or invalid.
     pub async fn create_database(&self, name: &str) -> Result<Hlc, Fault> {
         let request = v1::MvccCreateDatabaseRequest {
             name: name.to_owned(),
@@ -78,10 +79,10 @@ impl MvccClient {
         .map(wire::position_from_wire)
     }
 
-    /// Makes a table; the definition is opaque to the store.
+    /// Creates a table. The definition is opaque to the store.
     ///
     /// # Errors
-    /// The database does not exist, or the name is taken or illegal.
+    /// The database does not exist, or the name is taken or invalid.
     pub async fn create_table(
         &self,
         name: &TableName,
@@ -102,15 +103,16 @@ impl MvccClient {
         wire::relation_from_wire(relation)
     }
 
-    /// Commits a transaction: all mutations at one position, or none.
+    /// Commits all mutations atomically, at one position.
     ///
     /// # Errors
-    /// A table that does not exist; a row or transaction that is too large; a full disk.
+    /// A table does not exist, a row or the transaction is too large, or the disk is full.
     pub async fn write(&self, mutations: Vec<Mutation>) -> Result<Hlc, Fault> {
         self.commit(mutations, None).await
     }
 
-    /// Commits a transaction, unless one of its keys has changed since a position (`FailedPrecondition`).
+    /// Commits a transaction, unless one of its keys has changed since a position
+    /// (`FailedPrecondition`).
     ///
     /// # Errors
     /// As for [`MvccClient::write`].
@@ -123,7 +125,8 @@ impl MvccClient {
     }
 
     async fn commit(&self, mutations: Vec<Mutation>, since: Option<Hlc>) -> Result<Hlc, Fault> {
-        // Here as well as at the member: a message that is too large would be refused by the transport, without a good reason.
+        // The member checks this too, but the transport would reject an oversized message first,
+        // with an unhelpful error.
         check_transaction(&mutations)?;
         let request = v1::MvccWriteRequest {
             mutations: mutations.into_iter().map(wire::mutation_to_wire).collect(),
@@ -139,7 +142,7 @@ impl MvccClient {
         .map(wire::position_from_wire)
     }
 
-    /// Reads one row as of a position, or as of now, and tells as of when.
+    /// Reads one row at `at`, or at the current position. Also returns the position that was read.
     ///
     /// # Errors
     /// There is no such table, or history is gone.
@@ -165,10 +168,10 @@ impl MvccClient {
         Ok((at, response.row.map(wire::row_from_wire)))
     }
 
-    /// The table that has a name at a position.
+    /// Returns the table that has this name at `at`.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no such table.
     pub async fn table(&self, table: &TableName, at: Hlc) -> Result<Relation, Fault> {
         let target = Target::Tables(vec![table.clone()]);
         let relations = self.member.describe(&target, Position::Hlc(at)).await?;
@@ -206,7 +209,7 @@ impl MvccClient {
         self.member.read(request).await
     }
 
-    /// What the member holds and has served.
+    /// Returns the member's contents and counters.
     ///
     /// # Errors
     /// The member cannot be reached.

@@ -1,18 +1,18 @@
 //! The member's hybrid logical clock.
 //!
 //! # Invariants
-//! * Positions given out only grow, whatever the wall clock does, also across restarts: every position that was ever shown lies before a
-//!   *bound* that was durable first, and a restarted clock starts at the bound.
-//! * Nobody from outside can push the clock further than [`MAX_CLOCK_OFFSET`] ahead of the local wall clock.
+//! * Positions only increase, regardless of the wall clock and across restarts. A position is only
+//!   exposed after a later *bound* is durable, and a restarted clock starts at that bound.
+//! * No caller can push the clock more than [`MAX_CLOCK_OFFSET`] ahead of the local wall clock.
 
 use holdfast_types::{ErrorCode, Fault, Hlc, Millis, Timestamp};
 
-/// How far ahead of the local wall clock a caller may push the member's clock. CockroachDB tolerates the same offset
-/// between its nodes.
+/// How far ahead of the local wall clock a caller may push the member's clock. CockroachDB
+/// tolerates the same offset between its nodes.
 pub const MAX_CLOCK_OFFSET: Millis = Millis(500);
 
-/// How far ahead of the last position the durable bound is put. Larger means fewer writes of the bound, but also that a restarted
-/// member runs ahead of its wall clock by up to this much.
+/// The distance from the last position to the durable bound. A larger value means fewer writes of
+/// the bound, but a restarted member runs ahead of its wall clock by up to this much.
 const BOUND_SLACK: Millis = Millis(200);
 
 const _: () = assert!(
@@ -20,7 +20,7 @@ const _: () = assert!(
     "a restarted member must not be refused as too far ahead"
 );
 
-/// The clock's arithmetic, without a clock or a disk: the caller reads the wall clock and makes the bound durable.
+/// The clock's pure arithmetic. The caller reads the wall clock and makes the bound durable.
 #[derive(Debug, Clone)]
 pub(crate) struct HybridClock {
     last: Hlc,
@@ -28,7 +28,7 @@ pub(crate) struct HybridClock {
 }
 
 impl HybridClock {
-    /// The clock of a member whose durable bound is this.
+    /// Creates a clock from a member's durable bound.
     pub(crate) fn recover(bound: Timestamp) -> Self {
         Self {
             last: Hlc::at(bound),
@@ -36,28 +36,30 @@ impl HybridClock {
         }
     }
 
-    /// The last position given out.
+    /// Returns the last issued position.
     pub(crate) fn last(&self) -> Hlc {
         self.last
     }
 
-    /// The next position: after every earlier one, not before the wall clock, and not before `at_least`.
+    /// Issues the next position. It is after every earlier one, and not before `wall` or
+    /// `at_least`.
     pub(crate) fn tick(&mut self, wall: Timestamp, at_least: Hlc) -> Hlc {
         self.last = self.last.next().max(Hlc::at(wall)).max(at_least);
         self.last
     }
 
-    /// The bound that must become durable before the last position is shown to anybody; `None` if the present one suffices.
+    /// Returns the bound that must be durable before the last position is exposed, or `None` if the
+    /// current bound suffices.
     pub(crate) fn owed_bound(&self) -> Option<Timestamp> {
         (self.last.wall >= self.bound).then(|| self.last.wall.plus(BOUND_SLACK))
     }
 
-    /// Notes that a bound is durable.
+    /// Records that `bound` is durable.
     pub(crate) fn bound_is_durable(&mut self, bound: Timestamp) {
         self.bound = self.bound.max(bound);
     }
 
-    /// Refuses to move to a position that is too far ahead of the wall clock.
+    /// Rejects a position that is too far ahead of the wall clock.
     pub(crate) fn check_offset(&self, wall: Timestamp, at_least: Hlc) -> Result<(), Fault> {
         if at_least <= self.last || at_least.wall <= wall.plus(MAX_CLOCK_OFFSET) {
             return Ok(());

@@ -1,9 +1,10 @@
-//! Group commit: transactions and loads that arrive while one is being synced share the next sync.
+//! Group commit: transactions and loads that arrive during a sync share the next one.
 //!
 //! # Concurrency
-//! Whoever finds the writer free commits everything that is queued, for all; the others find their answer there. Nothing runs in the
-//! background, and the queue is bounded in bytes. A caller that gives up leaves its request behind: it is skipped if the group has not been formed yet,
-//! and otherwise commits.
+//! The caller that acquires the writer commits the queued requests of all callers, and sends each
+//! its result. Nothing runs in the background, and the queue is bounded in bytes. A cancelled
+//! caller leaves its request in the queue. The request is skipped if its group has not been formed
+//! yet, and otherwise commits.
 
 use holdfast_source::{Change, Row};
 use holdfast_types::{ErrorCode, Fault, Hlc, JobId, RelationId, TableName};
@@ -19,14 +20,15 @@ use crate::mutation::Mutation;
 use crate::store::Inner;
 use crate::writer::{MemoryUpdate, StepError, StepResult, Writer, open_runs, save_run};
 
-/// Bytes of requests that may wait for the writer, in KiB; more wait outside of the queue.
+/// The maximum size of the queued requests, in KiB. Further requests wait to enter the queue.
 const QUEUE_KIB: usize = 64 * 1024;
 
-/// Bytes of requests that share one commit, and one sync: half of what redb keeps unwritten in the default cache. A transaction that
-/// comes with a restore waits for no more than this.
+/// The maximum size of the requests that share one commit and sync, in bytes. It is half of the
+/// unwritten data that redb keeps in the default cache. A transaction that runs during a restore
+/// waits for at most this much data.
 const MAX_GROUP_LENGTH: usize = 16 * 1024 * 1024;
 
-/// Requests that share one commit.
+/// The maximum number of requests that share one commit.
 const MAX_GROUP_REQUESTS: usize = 1024;
 
 /// A request to the writer.
@@ -34,7 +36,7 @@ pub(crate) enum CommitRequest {
     /// A transaction of an application.
     Write {
         mutations: Vec<Mutation>,
-        /// Refuse if one of the keys has a version after this.
+        /// Reject the transaction if one of its keys has a version after this position.
         unless_changed_since: Option<Hlc>,
     },
     /// Rows of a restore.
@@ -81,7 +83,7 @@ impl CommitQueue {
             .push_back(pending);
     }
 
-    /// The next group, without the requests whose callers are gone.
+    /// Takes the next group, skipping the requests of cancelled callers.
     fn take_group(&self) -> Vec<PendingCommit> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut group, mut length) = (Vec::new(), 0);
@@ -178,7 +180,7 @@ fn commit_group(writer: &mut Writer, group: Vec<PendingCommit>, reserve: u64) {
             let committed = results.iter().filter(|result| result.is_ok()).count();
             writer.shared.counters.committed(committed as u64);
             for (pending, result) in group.into_iter().zip(results) {
-                // Who does not wait any more does not want to know.
+                // A cancelled caller does not need the result.
                 let _ = pending.answer.send(result);
             }
         }
@@ -192,16 +194,16 @@ fn answer_all(group: Vec<PendingCommit>, fault: &Fault) {
     }
 }
 
-/// The requests of one group on their way into one redb transaction.
+/// Applies one group's requests in one redb transaction.
 struct GroupCommit<'t> {
     writer: &'t Writer,
     catalogue: Arc<crate::directory::Directory>,
     rows: redb::Table<'t, Raw, Raw>,
     changes: redb::Table<'t, Raw, u64>,
     runs: redb::Table<'t, Raw, Raw>,
-    /// Newest runs of the relations touched so far.
+    /// The newest run of each relation written so far.
     newest: BTreeMap<RelationId, IndexRun>,
-    /// Rows and bytes taken, by relation.
+    /// The rows and bytes written, by relation.
     taken: BTreeMap<RelationId, (u64, u64)>,
 }
 
@@ -218,7 +220,8 @@ impl<'t> GroupCommit<'t> {
         })
     }
 
-    /// Applies one request; the inner result is the request's own, the outer one the group's.
+    /// Applies one request. An inner error fails only the request, and an outer error fails the
+    /// group.
     fn apply(&mut self, request: &CommitRequest, position: Hlc) -> StepResult<Result<Hlc, Fault>> {
         match request {
             CommitRequest::Write {
@@ -280,9 +283,11 @@ impl<'t> GroupCommit<'t> {
         Ok(Ok(position))
     }
 
-    /// Loads rows as long as each lies in the gap after the one before it, and gives those that are left: from the first one on that is out of
-    /// order, or that was loaded already. In a gap redb fills one page after another; rows that go in one by one leave each page
-    /// half empty, are searched for each, and so cost twice the bytes written and more than that in work.
+    /// Appends rows through a cursor, as long as each fits directly after the previous one. Returns
+    /// the remaining rows, starting at the first that is out of order or already loaded.
+    ///
+    /// With a cursor, redb fills each page completely. Individual inserts leave pages half empty
+    /// and need a search each, so they write twice the bytes and take more than twice the work.
     fn append_rows<'r>(&mut self, relation: RelationId, rows: &'r [Row]) -> StepResult<&'r [Row]> {
         let Some(first) = rows.first() else {
             return Ok(rows);
@@ -316,7 +321,7 @@ impl<'t> GroupCommit<'t> {
 
     fn changed_since(&self, relation: RelationId, key: &[u8], since: Hlc) -> StepResult<bool> {
         let prefix = layout::row_prefix(relation, key);
-        // The versions after `since` come first; the newest one decides.
+        // Versions are stored newest first, so those after `since` precede this key.
         let end = layout::with_position(prefix.clone(), since);
         let mut range = self
             .rows
@@ -341,7 +346,7 @@ impl<'t> GroupCommit<'t> {
         Ok(())
     }
 
-    /// Notes a changed key in the relation's newest run, or in a fresh one if that is complete.
+    /// Records a changed key in the relation's newest run, or in a new run if that one is closed.
     fn note_change(
         &mut self,
         relation: RelationId,

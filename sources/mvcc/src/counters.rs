@@ -1,20 +1,21 @@
-//! What a member has served since it was started: how work that was done twice is seen from the source's side.
+//! Counters of the data that a member has served since it started. They reveal repeated work from
+//! the source's side.
 
 use holdfast_types::{ByteCount, RelationId, RowCount};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// What was served of one relation since the start of the process.
+/// The counters of one relation since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RelationCount {
-    /// Row versions given to reads.
+    /// The number of row versions read.
     pub rows_read: RowCount,
-    /// Bytes of their keys and values.
+    /// The size of the keys and values read.
     pub bytes_read: ByteCount,
-    /// Row versions taken from writes and loads.
+    /// The number of row versions written or loaded.
     pub rows_written: RowCount,
-    /// Bytes of their keys and values.
+    /// The size of the keys and values written or loaded.
     pub bytes_written: ByteCount,
 }
 

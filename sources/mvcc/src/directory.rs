@@ -1,5 +1,5 @@
-//! The small things that a member remembers besides rows: catalogue, holds, GC threshold, settings. All of it is kept in memory and
-//! replaced as a whole after the commit that changed it.
+//! A member's metadata: catalogue, holds, GC threshold and settings. It is kept in memory, and
+//! replaced as a whole after each commit that changes it.
 
 use holdfast_types::{Hlc, HoldId, Millis, RelationId};
 use redb::{ReadableTable, WriteTransaction};
@@ -15,7 +15,7 @@ use crate::layout::{
 };
 use crate::writer::{StepError, StepResult};
 
-/// How long history is kept by default: CockroachDB's `gc.ttlseconds`.
+/// The default history retention, which matches CockroachDB's `gc.ttlseconds`.
 pub const DEFAULT_TIME_TO_LIVE: Millis = Millis(14_400_000);
 
 /// A member's catalogue, holds, GC threshold and settings.
@@ -29,7 +29,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Reads what is stored, and makes an empty store if there is nothing.
+    /// Loads the stored metadata, or initialises an empty store.
     pub(crate) fn load(transaction: &WriteTransaction) -> StepResult<Self> {
         let mut directory = Self {
             catalogue: Catalogue::default(),
@@ -80,7 +80,7 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Stores what differs from `old`.
+    /// Stores the differences from `old`.
     pub(crate) fn save(&self, old: &Self, transaction: &WriteTransaction) -> StepResult<()> {
         {
             let mut meta = transaction.open_table(META)?;
@@ -175,8 +175,9 @@ mod tests {
     use crate::catalogue::{DatabaseRecord, RelationRecord, Visibility};
     use holdfast_types::{JobId, Timestamp};
 
-    /// The stored form of every record, byte by byte: a store that an earlier version wrote must open. If this fails, do not change the bytes
-    /// here: raise `RECORD_VERSION`, and read both.
+    /// Pins the stored bytes of every record, because a store written by an earlier version must
+    /// still open. If this fails, do not change the bytes here. Raise `RECORD_VERSION` and read
+    /// both versions.
     #[test]
     fn stored_records_are_what_version_1_wrote() {
         let at = |micros| Hlc {

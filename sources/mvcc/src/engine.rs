@@ -1,9 +1,9 @@
-//! The redb database below a member: opening it, transactions, and coming back after an I/O error.
+//! A member's redb database: opening, transactions, and recovery from I/O errors.
 //!
 //! # Crash consistency
-//! Every commit is durable when it returns (redb writes the new state and syncs, then
-//! makes it the current one and syncs again). redb refuses all further work after any I/O error, a full disk included: the engine then drops it and opens the file again, which
-//! restores the last durable commit.
+//! Every commit is durable when it returns. redb writes the new state and syncs, then makes it
+//! current and syncs again. After any I/O error, including a full disk, redb rejects all further
+//! work. The engine then reopens the file, which restores the last durable commit.
 
 use holdfast_env::{BlockFile, Disk, RedbFile};
 use holdfast_types::{ErrorCode, Fault};
@@ -21,9 +21,9 @@ pub(crate) struct Engine {
     path: String,
     cache_bytes: usize,
     check_integrity: bool,
-    /// `None` while it could not be opened again after an I/O error.
+    /// `None` if reopening after an I/O error has failed.
     database: RwLock<Option<Database>>,
-    /// The file, for its length; the database owns it, and with it the lock.
+    /// The file, used to read its length. The database owns the file and its lock.
     file: RwLock<Option<Weak<dyn BlockFile>>>,
 }
 
@@ -36,7 +36,7 @@ impl fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// Opens the file, making it if it does not exist.
+    /// Opens the file, creating it if necessary.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         path: String,
@@ -54,16 +54,17 @@ impl Engine {
         Ok(engine)
     }
 
-    /// A view of the last durable commit.
+    /// Begins a read transaction on the last durable commit.
     pub(crate) fn read(&self) -> Result<ReadTransaction, Fault> {
         self.with_database(|database| database.begin_read().map_err(Into::into))
     }
 
-    /// A write transaction. The caller makes sure that there is one at a time.
+    /// Begins a write transaction. The caller must ensure that only one runs at a time.
     pub(crate) fn write(&self) -> Result<WriteTransaction, Fault> {
         self.with_database(|database| {
             let mut transaction = database.begin_write()?;
-            // With one phase, a damaged last commit would be taken for one that a crash interrupted, and given up without a word.
+            // With one-phase commit, a damaged last commit would look like an interrupted one, and
+            // be discarded silently.
             transaction.set_two_phase_commit(true);
             Ok(transaction)
         })
@@ -75,13 +76,13 @@ impl Engine {
             .database
             .write()
             .unwrap_or_else(PoisonError::into_inner);
-        // The old handle holds the lock on the file: it must be gone first.
+        // Drop the old handle first, because it holds the file lock.
         *slot = None;
         *slot = Some(self.open_database()?);
         Ok(())
     }
 
-    /// Bytes that the file takes.
+    /// Returns the file's size in bytes.
     pub(crate) fn stored_bytes(&self) -> Result<u64, Fault> {
         let file = self
             .file
@@ -97,7 +98,7 @@ impl Engine {
         }
     }
 
-    /// Bytes that can still be written to the disk.
+    /// Returns the free disk space in bytes.
     pub(crate) fn available(&self) -> Result<u64, Fault> {
         let directory = self.path.rsplit_once('/').map_or(".", |(parent, _)| parent);
         self.disk
@@ -105,7 +106,7 @@ impl Engine {
             .map_err(|error| self.fault(redb::Error::Io(error)))
     }
 
-    /// What an error of the database means to a caller.
+    /// Converts a database error for callers.
     pub(crate) fn fault(&self, error: impl Into<redb::Error>) -> Fault {
         fault(&self.path, &error.into())
     }
@@ -137,7 +138,7 @@ impl Engine {
             .open(&self.path)
             .map_err(|error| self.fault(redb::Error::Io(error)))?;
         *self.file.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::downgrade(&file));
-        // redb may panic on a file that something else has altered.
+        // redb may panic on a file that was modified externally.
         std::panic::catch_unwind(AssertUnwindSafe(|| {
             redb::Builder::new()
                 .set_cache_size(self.cache_bytes)
@@ -154,7 +155,7 @@ impl Engine {
     }
 }
 
-/// The fault for stored bytes that cannot be what this crate wrote.
+/// Builds the error for malformed stored data.
 pub(crate) fn corrupted(what: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,

@@ -1,4 +1,4 @@
-//! Making clients of members from their records.
+//! Creates clients of members from their records.
 
 use holdfast_env::Net;
 use holdfast_source::{Source, SourceFactory};
@@ -10,10 +10,11 @@ use tonic::transport::Channel;
 use crate::link::open_channel;
 use crate::remote::RemoteMember;
 
-/// Channels that are kept open for the next client of the same address. The one that was not asked for longest is let go first.
+/// The maximum number of cached channels, one per address. The least recently used is evicted
+/// first.
 const MAX_CHANNELS: usize = 128;
 
-/// Makes [`RemoteMember`]s. Clients of one address share a connection.
+/// Creates [`RemoteMember`]s. Clients of one address share a connection.
 #[derive(Debug)]
 pub struct MvccFactory {
     net: Arc<dyn Net>,
@@ -23,12 +24,12 @@ pub struct MvccFactory {
 #[derive(Debug, Default)]
 struct Channels {
     by_address: BTreeMap<String, (Channel, u64)>,
-    /// Grows with every use.
+    /// A counter that increases with every use.
     uses: u64,
 }
 
 impl MvccFactory {
-    /// A factory whose clients connect over this network.
+    /// Creates a factory whose clients connect over `net`.
     #[must_use]
     pub fn new(net: Arc<dyn Net>) -> Self {
         Self {

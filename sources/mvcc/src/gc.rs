@@ -1,8 +1,10 @@
-//! Garbage collection: discarding versions that no readable position sees.
+//! Garbage collection, which discards versions that are not visible at any readable position.
 //!
-//! It goes in steps, each a transaction of bounded size, so that writers wait for one step at most. The threshold is made durable together
-//! with the first removal, and every read checks it in its own snapshot: a read either sees all that it needs or fails with `HistoryGone`.
-//! What is to be removed is found through the runs of the change index that lie wholly at or before the threshold, so the cost follows the changes.
+//! It runs in steps, each a transaction of bounded size, so writers wait for at most one step. The
+//! threshold becomes durable with the first removal, and every read checks it in its own snapshot.
+//! A read therefore either sees all the data it needs or fails with `HistoryGone`. Garbage is found
+//! through the runs of the change index that end at or before the threshold, so the cost is
+//! proportional to the changes.
 
 use holdfast_types::{Fault, Hlc, JobId, Millis, RelationId};
 use redb::{ReadableTable, Table, WriteTransaction};
@@ -13,22 +15,22 @@ use crate::layout::{self, CHANGES, IndexRun, ROWS, RUNS, Raw};
 use crate::store::MvccStore;
 use crate::writer::{MemoryUpdate, StepResult, Writer};
 
-/// Versions and index entries that one step removes or looks at.
+/// The maximum number of versions and index entries that one step removes or visits.
 const STEP_LENGTH: usize = 8192;
 
-/// What one step of garbage collection did.
+/// The result of one garbage collection step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GcStep {
-    /// Reads start here at the earliest.
+    /// The earliest readable position.
     pub threshold: Hlc,
-    /// Versions removed.
+    /// The number of versions removed.
     pub removed: u64,
-    /// There is more to do.
+    /// Whether another step is needed.
     pub more: bool,
 }
 
 impl MvccStore {
-    /// Does one step of garbage collection, with the time to live of the setting or another one.
+    /// Runs one step of garbage collection. `ttl` overrides the member's time to live.
     ///
     /// # Errors
     /// The store cannot be written.
@@ -36,7 +38,8 @@ impl MvccStore {
         self.exclusive(move |writer| gc_step(writer, ttl)).await
     }
 
-    /// Discards all that is older than the time to live and not held, and tells how many versions those were.
+    /// Discards all versions that are older than the time to live and not held, and reports their
+    /// number.
     ///
     /// # Errors
     /// The store cannot be written.
@@ -51,7 +54,7 @@ impl MvccStore {
         }
     }
 
-    /// Does one step of undoing an unpublished restore; `true` if there is more to do.
+    /// Runs one step of undoing an unpublished restore. Returns `true` if another step is needed.
     pub(crate) async fn discard_step(&self, job: JobId) -> Result<bool, Fault> {
         self.exclusive(move |writer| {
             let old = writer.shared.directory();
@@ -86,7 +89,7 @@ fn gc_step(writer: &mut Writer, ttl: Option<Millis>) -> Result<GcStep, Fault> {
     let held = old.holds.values().min().copied();
     let threshold = oldest_wanted
         .min(held.unwrap_or(oldest_wanted))
-        // What is present can always be read.
+        // The current state must always stay readable.
         .min(writer.last());
     new.threshold = old.threshold.max(threshold);
     let dead = new.catalogue.dead_tables(new.threshold);
@@ -124,7 +127,7 @@ struct Sweep<'t> {
     rows: Table<'t, Raw, Raw>,
     changes: Table<'t, Raw, u64>,
     runs: Table<'t, Raw, Raw>,
-    /// What this step may still do.
+    /// The number of entries that this step may still process.
     budget: usize,
     /// Versions removed.
     removed: u64,
@@ -144,7 +147,8 @@ impl<'t> Sweep<'t> {
         })
     }
 
-    /// Removes everything of these tables; gives those of which nothing is left.
+    /// Removes the data of these tables, within the budget. Returns the tables that are completely
+    /// removed.
     fn remove_tables(&mut self, dead: &[RelationId]) -> StepResult<Vec<RelationId>> {
         let mut finished = Vec::new();
         for relation in dead {
@@ -164,7 +168,7 @@ impl<'t> Sweep<'t> {
         Ok(finished)
     }
 
-    /// Removes what the runs at or before the threshold have left behind in one table.
+    /// Removes one table's garbage from the runs at or before the threshold.
     fn collapse_table(&mut self, relation: RelationId) -> StepResult<()> {
         let start = layout::run_key(relation, Hlc::ZERO);
         let end = layout::relation_end(relation);
@@ -216,7 +220,8 @@ impl<'t> Sweep<'t> {
         Ok(())
     }
 
-    /// Keeps of the versions at or before the threshold only the newest, and not even that if it is a deletion.
+    /// Removes a key's versions at or before the threshold, except the newest one if it is not a
+    /// deletion.
     fn collapse_key(&mut self, relation: RelationId, key: &[u8]) -> StepResult<()> {
         let prefix = layout::row_prefix(relation, key);
         let end = layout::after_prefix(&prefix);

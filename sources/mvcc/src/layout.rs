@@ -1,4 +1,4 @@
-//! Where everything lies in the redb file.
+//! The layout of the redb file.
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -10,31 +10,39 @@
 //! | `runs` | relation, u64 BE ‖ first position | last position ‖ keys, u64 BE ‖ bytes, u64 BE |
 //! | `changes` | relation, u64 BE ‖ run's first position ‖ key | logical bytes changed under this key in the run, u64 |
 //!
-//! * A position is 12 bytes: microseconds, u64 BE ‖ counter, u32 BE; it sorts like the position. Inverted (all bits flipped) it sorts the other
-//!   way round, so that the newest version of a key comes first.
-//! * In a key, `00` is escaped as `00 FF`, and `00 01` ends it: escaped keys sort like the keys themselves, and no key is a prefix of another.
-//! * Bulk-loaded rows have the position zero, which reads as the position at which their table became visible: a restore is published by
-//!   changing one record, however many rows it has.
+//! * A position is 12 bytes that preserve its order: microseconds, u64 BE ‖ counter, u32 BE. An
+//!   inverted position has all bits flipped, so the newest version of a key comes first.
+//! * In a key, `00` is escaped as `00 FF`, and `00 01` is the terminator. Escaping preserves order,
+//!   and no escaped key is a prefix of another.
+//! * Bulk-loaded rows have position zero, which is read as the position at which their table became
+//!   visible. Publishing a restore therefore changes one record, regardless of its size.
 //!
 //! # The change index
-//! An incremental must cost what changed, not what there is. Every commit notes each changed key in the relation's current *run*; a run is closed
-//! after [`RUN_KEYS`] keys or [`RUN_SPAN`]. Within a run the keys are in order, so the keys changed in a window come, in key order and
-//! in bounded memory, from merging the runs that overlap the window; what a key's versions are is then looked up in `rows`. At the two ends of
-//! the window a run may hold keys that changed just outside: at most `2 × RUN_KEYS` look-ups in vain. (An index in order of position would need
-//! sorting for every read; one in order of keys could not find a window.) Garbage collection walks the same runs, so that it, too, costs what
-//! changed. Rows that were bulk-loaded are in no run: a window that starts before their table was published walks the whole table, which is
-//! new in that window anyway.
+//! The cost of an incremental must depend on the changes, not on the table size. Every commit
+//! records each changed key in the relation's current *run*. A run is closed after [`RUN_KEYS`]
+//! keys or [`RUN_SPAN`].
+//!
+//! The keys in a run are sorted. Merging the runs that overlap a window yields its changed keys in
+//! order and in bounded memory. Each key's versions are then looked up in `rows`. The runs at the
+//! two ends may contain keys that changed just outside the window, which wastes at most `2 ×
+//! RUN_KEYS` lookups. An index ordered by position would need a sort for every read, and one
+//! ordered by key could not find a window.
+//!
+//! Garbage collection walks the same runs, so its cost also depends on the changes. Bulk-loaded
+//! rows are in no run. A window that starts before their table was published scans the whole table,
+//! which is new in that window anyway.
 
 use holdfast_types::{Hlc, Millis, RelationId, Timestamp};
 use redb::TableDefinition;
 
-/// Keys after which a run of the change index is closed.
+/// The number of keys at which a run of the change index is closed.
 pub(crate) const RUN_KEYS: u64 = 4096;
 
-/// Age after which a run of the change index is closed, so that rarely written tables do not keep garbage for ever.
+/// Age after which a run of the change index is closed, so that rarely written tables do not keep
+/// garbage for ever.
 pub(crate) const RUN_SPAN: Millis = Millis(3_600_000);
 
-/// The version of this layout. A store with another one is refused.
+/// The version of this layout. A store with a different version is rejected.
 pub(crate) const FORMAT: u64 = 1;
 
 /// The version byte before a catalogue record.
@@ -67,7 +75,7 @@ const AFTER_TERMINATOR: u8 = 0x02;
 const TAG_DELETE: u8 = 0;
 const TAG_PUT: u8 = 1;
 
-/// A position as 12 bytes that sort like it.
+/// Encodes a position as 12 bytes that preserve its order.
 pub(crate) fn encode_position(position: Hlc) -> Bytes12 {
     let mut bytes = [0u8; 12];
     bytes[..8].copy_from_slice(&position.wall.as_micros().to_be_bytes());
@@ -75,7 +83,7 @@ pub(crate) fn encode_position(position: Hlc) -> Bytes12 {
     bytes
 }
 
-/// Reads a position back; `None` if the length is wrong.
+/// Decodes a position. Returns `None` if the length is wrong.
 pub(crate) fn decode_position(bytes: &[u8]) -> Option<Hlc> {
     let (micros, logical) = bytes.split_at_checked(8)?;
     Some(Hlc {
@@ -88,12 +96,12 @@ fn inverted(position: Hlc) -> Bytes12 {
     encode_position(position).map(|byte| !byte)
 }
 
-/// Reads a big-endian integer back; `None` if the length is wrong.
+/// Decodes a big-endian integer. Returns `None` if the length is wrong.
 pub(crate) fn decode_u64(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(bytes.try_into().ok()?))
 }
 
-/// Everything before the position in the row keys of one key.
+/// Returns the prefix that all row keys of `key` share: everything before the position.
 pub(crate) fn row_prefix(relation: RelationId, key: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(8 + key.len() + 8 + 12);
     bytes.extend_from_slice(&relation.0.to_be_bytes());
@@ -112,7 +120,7 @@ pub(crate) fn row_key(relation: RelationId, key: &[u8], position: Hlc) -> Vec<u8
     with_position(row_prefix(relation, key), position)
 }
 
-/// Where the versions at or before a position start, given a key's prefix.
+/// Returns the row key at which a prefix's versions at or before `position` start.
 pub(crate) fn with_position(mut prefix: Vec<u8>, position: Hlc) -> Vec<u8> {
     prefix.extend_from_slice(&inverted(position));
     prefix
@@ -127,17 +135,17 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The first row key (or run key, or change key) of a relation, whether or not it exists.
+/// Returns the lower bound of a relation's row, run and change keys.
 pub(crate) fn relation_start(relation: RelationId) -> Vec<u8> {
     relation.0.to_be_bytes().to_vec()
 }
 
-/// The first row key (or run key, or change key) after everything of a relation.
+/// Returns the exclusive upper bound of a relation's row, run and change keys.
 pub(crate) fn relation_end(relation: RelationId) -> Vec<u8> {
     relation.0.saturating_add(1).to_be_bytes().to_vec()
 }
 
-/// The exclusive end of a range of row keys; an empty `end` is the relation's.
+/// Returns the exclusive end of a range of row keys. An empty `end` means the end of the relation.
 pub(crate) fn rows_end(relation: RelationId, end: &[u8]) -> Vec<u8> {
     if end.is_empty() {
         relation_end(relation)
@@ -146,7 +154,7 @@ pub(crate) fn rows_end(relation: RelationId, end: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Splits a row key into prefix and position; `None` if it is malformed.
+/// Splits a row key into prefix and position. Returns `None` if it is malformed.
 pub(crate) fn split_row_key(bytes: &[u8]) -> Option<(&[u8], Hlc)> {
     let (prefix, stamp) = bytes.split_at_checked(bytes.len().checked_sub(12)?)?;
     let mut position: Bytes12 = stamp.try_into().ok()?;
@@ -154,7 +162,7 @@ pub(crate) fn split_row_key(bytes: &[u8]) -> Option<(&[u8], Hlc)> {
     (prefix.len() >= 10).then_some((prefix, decode_position(&position)?))
 }
 
-/// Appends the key that a prefix stands for.
+/// Decodes the key in `prefix` and appends it to `key`.
 pub(crate) fn unescape_into(prefix: &[u8], key: &mut Vec<u8>) {
     let Some(escaped) = prefix.get(8..prefix.len().saturating_sub(2)) else {
         return;
@@ -187,7 +195,7 @@ pub(crate) fn store_value(value: Option<&[u8]>, target: &mut [u8]) {
     }
 }
 
-/// Reads the stored form of a value: `Some(None)` is a deletion, `None` malformed.
+/// Decodes a stored value. Returns `Some(None)` for a deletion, and `None` if it is malformed.
 pub(crate) fn stored_value(bytes: &[u8]) -> Option<Option<&[u8]>> {
     match bytes.split_first()? {
         (&TAG_PUT, value) => Some(Some(value)),
@@ -209,12 +217,12 @@ pub(crate) fn run_first(bytes: &[u8]) -> Option<Hlc> {
     decode_position(bytes.get(8..)?)
 }
 
-/// A run of the change index, as its record tells it.
+/// The record of one run of the change index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IndexRun {
     pub(crate) first: Hlc,
     pub(crate) last: Hlc,
-    /// Different keys.
+    /// The number of distinct keys.
     pub(crate) keys: u64,
     /// Logical bytes of all versions.
     pub(crate) bytes: u64,
@@ -246,7 +254,8 @@ pub(crate) fn change_key(relation: RelationId, run: Hlc, key: &[u8]) -> Vec<u8> 
     bytes
 }
 
-/// The exclusive end of a run's entries below `end`; an empty `end` is the run's.
+/// Returns the exclusive end of a run's entries below `end`. An empty `end` means the end of the
+/// run.
 pub(crate) fn changes_end(relation: RelationId, run: Hlc, end: &[u8]) -> Vec<u8> {
     if end.is_empty() {
         run_key(relation, run.next())

@@ -1,8 +1,9 @@
-//! An embedded multi-version table store, as a source that Holdfast protects.
+//! An embedded multi-version table store that Holdfast can back up.
 //!
-//! One [`MvccStore`] is one member: databases, tables of rows (key and value bytes), hybrid logical time, reads as of any position above the
-//! garbage-collection threshold, versions between two positions, holds, and restores into tables that become visible at once. It lies in one
-//! redb file on [`holdfast_env::Env::disk`] (see the table of contents in `layout.rs`).
+//! One [`MvccStore`] is one member. It provides databases, key-value tables, hybrid logical time,
+//! reads at any position above the garbage collection threshold, versions between two positions,
+//! holds, and restores that become visible atomically. It is stored in one redb file on
+//! [`holdfast_env::Env::disk`], which `layout.rs` describes.
 //!
 //! ```text
 //! application ── MvccStore ─────────────┐                     (in process)

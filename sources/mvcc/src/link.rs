@@ -1,4 +1,4 @@
-//! Calls to a member over gRPC: deadlines, and faults that say which member they speak of.
+//! gRPC calls to a member, with deadlines and with errors that name the member.
 
 use futures::StreamExt;
 use futures::stream;
@@ -15,30 +15,32 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::wire;
 
-/// Until a call must be answered. Commits wait for a sync of the member's disk, which may be slow.
+/// The deadline of a call. Commits wait for a sync of the member's disk, which may be slow.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Until the next message of a stream must come. A member that looks through changes in vain still sends nothing for a while.
+/// The deadline for the next message of a stream. A member sends nothing while it scans changes
+/// that do not match.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Bytes that one key may have in a read: above what a member of this version sends, and a bound for one that is broken.
+/// The maximum size of one key's versions in a read, in bytes. It exceeds what a member of this
+/// version sends, and guards against a broken one.
 const MAX_BATCH_LENGTH: usize = 512 * 1024 * 1024;
 
-/// What a fault says of a member that does not answer.
+/// The error text for a member that does not respond.
 const UNREACHED: &str = "cannot be reached";
 
 /// A connection to one member.
 #[derive(Debug, Clone)]
 pub(crate) struct MemberConnection {
-    /// The member and its address, for faults.
+    /// The member's name and address, for error messages.
     label: Arc<str>,
     client: MvccMemberClient<Channel>,
 }
 
-/// Opens a channel to a member; connecting is lazy.
+/// Opens a channel to a member. It connects lazily.
 pub(crate) fn open_channel(net: Arc<dyn Net>, address: &str) -> Result<Channel, Fault> {
     let options = ChannelOptions {
-        // Streams live as long as they have to; calls have deadlines of their own.
+        // Streams may last indefinitely, and calls set their own deadlines.
         call_timeout: None,
         ..ChannelOptions::default()
     };
@@ -61,7 +63,7 @@ impl MemberConnection {
         }
     }
 
-    /// Makes a call that may be repeated.
+    /// Makes an idempotent call.
     pub(crate) async fn call<Q, A, F>(
         &self,
         request: Q,
@@ -73,7 +75,8 @@ impl MemberConnection {
         self.call_as(CallKind::Repeatable, request, method).await
     }
 
-    /// Makes a call within its deadline; of a stream, the deadline is for its start. The member learns the deadline, and stops as well.
+    /// Makes a call with a deadline. For a stream, the deadline covers only its start. The member
+    /// receives the deadline and also stops at it.
     pub(crate) async fn call_as<Q, A, F>(
         &self,
         kind: CallKind,
@@ -93,7 +96,7 @@ impl MemberConnection {
         }
     }
 
-    /// The fault that a status amounts to. What the transport says is marked with the member.
+    /// Converts a gRPC status to an error. Transport errors are labelled with the member.
     fn fault(&self, status: &Status, kind: CallKind) -> Fault {
         let mut fault = status_to_fault(status, kind);
         if status.details().is_empty() {
@@ -123,7 +126,7 @@ impl MemberConnection {
         )
     }
 
-    /// The next message of a stream.
+    /// Receives the next message of a stream.
     pub(crate) async fn next<T>(&self, messages: &mut Streaming<T>) -> Result<Option<T>, Fault> {
         match tokio::time::timeout(STREAM_TIMEOUT, messages.message()).await {
             Ok(Ok(message)) => Ok(message),
@@ -154,7 +157,7 @@ impl MemberConnection {
         Ok(rows.boxed())
     }
 
-    /// The next batch of rows, which never ends within the versions of a key.
+    /// Receives the next batch of rows. A batch never splits the versions of a key.
     async fn next_rows(
         &self,
         messages: &mut Streaming<v1::MvccReadBatch>,

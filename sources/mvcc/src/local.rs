@@ -13,7 +13,7 @@ use holdfast_types::{
 use crate::read::hlc;
 use crate::store::MvccStore;
 
-/// What an mvcc source can do.
+/// The capabilities of an mvcc source.
 pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     time_travel: true,
     changes: true,
@@ -25,14 +25,14 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
 pub struct LocalMember(MvccStore);
 
 impl LocalMember {
-    /// The member that a store is.
+    /// Wraps a store as a member.
     #[must_use]
     pub fn new(store: MvccStore) -> Self {
         Self(store)
     }
 }
 
-/// A sum of rows as sources report it.
+/// Converts a row sum to a fingerprint.
 pub(crate) fn fingerprint(sum: RowSum) -> Fingerprint {
     Fingerprint {
         rows: sum.rows,

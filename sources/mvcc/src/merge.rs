@@ -1,4 +1,5 @@
-//! The keys that changed in a window, in key order and in bounded memory: a merge of the runs of the change index that overlap it.
+//! Merges the runs of the change index that overlap a window. This yields the window's changed keys
+//! in order and in bounded memory.
 
 use bytes::Bytes;
 use holdfast_source::successor;
@@ -11,13 +12,13 @@ use crate::engine::corrupted;
 use crate::layout::{self, IndexRun, Raw};
 use crate::writer::StepResult;
 
-/// Keys that are read ahead over all runs together.
+/// The number of keys to read ahead, across all runs.
 const READ_AHEAD: usize = 4096;
 
-/// Keys that are read ahead in one run.
+/// The maximum number of keys to read ahead in one run.
 const MAX_RUN_READ_AHEAD: usize = 256;
 
-/// The runs of a relation that may hold changes in `(after, upto]`, oldest first.
+/// Returns the runs of a relation that may contain changes in `(after, upto]`, oldest first.
 pub(crate) fn overlapping_runs(
     runs: &impl ReadableTable<Raw, Raw>,
     relation: RelationId,
@@ -28,7 +29,7 @@ pub(crate) fn overlapping_runs(
         IndexRun::decode(key, value).ok_or_else(|| corrupted("run of the change index"))
     };
     let mut found = Vec::new();
-    // Runs do not overlap each other: of those that start before the window only the last one can reach into it.
+    // Runs do not overlap, so only the last run that starts before the window can reach into it.
     let start = layout::run_key(relation, Hlc::ZERO);
     let middle = layout::run_key(relation, after.next());
     let end = layout::run_key(relation, upto.next());
@@ -49,11 +50,11 @@ pub(crate) fn overlapping_runs(
     Ok(found)
 }
 
-/// One run on its way through the merge.
+/// The merge's cursor in one run.
 struct RunCursor {
     first: Hlc,
     ahead: VecDeque<(Bytes, u64)>,
-    /// Where to read on; `None` at the run's end.
+    /// The key at which to continue reading, or `None` at the end of the run.
     next: Option<Bytes>,
 }
 
@@ -97,7 +98,7 @@ impl<'t, T: ReadableTable<Raw, u64>> ChangeMerge<'t, T> {
         Ok(merge)
     }
 
-    /// The next changed key, and the bytes that were changed under it.
+    /// Returns the next changed key and the size of its changes in bytes.
     pub(crate) fn next(&mut self) -> StepResult<Option<(Bytes, u64)>> {
         let mut found: Option<(Bytes, u64)> = None;
         while let Some(Reverse((key, _))) = self.heads.peek()
@@ -116,7 +117,7 @@ impl<'t, T: ReadableTable<Raw, u64>> ChangeMerge<'t, T> {
         Ok(found)
     }
 
-    /// Puts the first key of a run on the heap, reading on if needed.
+    /// Pushes a run's first key onto the heap, reading ahead if necessary.
     fn raise(&mut self, index: usize) -> StepResult<()> {
         let Some(run) = self.runs.get_mut(index) else {
             return Ok(());

@@ -1,25 +1,26 @@
-//! What an application asks to be changed.
+//! The row changes that an application submits.
 
 use bytes::Bytes;
 use holdfast_source::Change;
 use holdfast_types::{ErrorCode, Fault, TableName};
 use std::fmt;
 
-/// The longest key, in bytes: keys are repeated in the change index and in span bounds.
+/// The maximum key length, in bytes. Keys are repeated in the change index and in span bounds.
 pub const MAX_KEY_LENGTH: usize = 16 * 1024;
 
-/// The largest row, key and value together, in bytes: it must fit a message with room to spare.
+/// The maximum size of a row's key and value together, in bytes. A row must easily fit in a
+/// message.
 pub const MAX_ROW_LENGTH: usize = 8 * 1024 * 1024;
 
-/// The largest transaction, in bytes of keys and values.
+/// The maximum size of a transaction's keys and values, in bytes.
 pub const MAX_TRANSACTION_LENGTH: usize = 12 * 1024 * 1024;
 
-/// A change of one row.
+/// A change to one row.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Mutation {
     /// The table.
     pub table: TableName,
-    /// The key; not empty.
+    /// The key, which must not be empty.
     pub key: Bytes,
     /// The new content, or deletion.
     pub change: Change,
@@ -44,7 +45,7 @@ impl Mutation {
         }
     }
 
-    /// The new content; `None` for a deletion.
+    /// Returns the new content, or `None` for a deletion.
     #[must_use]
     pub fn value(&self) -> Option<&Bytes> {
         match &self.change {
@@ -53,7 +54,7 @@ impl Mutation {
         }
     }
 
-    /// Bytes of key and value.
+    /// Returns the size of the key and value, in bytes.
     #[must_use]
     pub fn logical_len(&self) -> usize {
         self.key.len() + self.value().map_or(0, Bytes::len)
@@ -61,13 +62,13 @@ impl Mutation {
 }
 
 impl fmt::Debug for Mutation {
-    /// Row values never reach a log.
+    /// Omits the row's value, which must never reach a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Mutation({}, {} bytes)", self.table, self.logical_len())
     }
 }
 
-/// Refuses rows that are out of bounds.
+/// Rejects a row that has an empty key or exceeds a size limit.
 pub(crate) fn check_row(table: &TableName, key: &[u8], value: Option<&[u8]>) -> Result<(), Fault> {
     let length = key.len() + value.map_or(0, <[u8]>::len);
     let (problem, hint) = if key.is_empty() {
@@ -95,7 +96,7 @@ pub(crate) fn check_row(table: &TableName, key: &[u8], value: Option<&[u8]>) -> 
     .hint(hint))
 }
 
-/// Refuses transactions that are out of bounds; gives the bytes of one that is not.
+/// Checks a transaction against the size limits, and returns its size in bytes.
 pub(crate) fn check_transaction(mutations: &[Mutation]) -> Result<usize, Fault> {
     let mut total = 0;
     for mutation in mutations {

@@ -1,8 +1,8 @@
-//! Cutting what a window holds of a relation into ranges.
+//! Splits a relation's data in a window into ranges.
 //!
-//! What a full layer holds is measured by walking the table, in steps of bounded size (the cost is O(table), like the backup's own); what an
-//! incremental holds is measured on the change index, and costs what changed. A relation whose runs say that it fits one range is not
-//! even walked.
+//! A full layer is measured by scanning the table in bounded steps. That is O(table), like the
+//! backup itself. An incremental is measured on the change index, so its cost depends on the
+//! changes. If the runs show that a relation fits in one range, it is not scanned at all.
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -17,24 +17,24 @@ use crate::store::{Inner, MvccStore};
 use crate::walk::{Sink, View, walk};
 use crate::writer::StepResult;
 
-/// Rows, or changed keys, that one step looks at.
+/// The number of rows, or changed keys, that one step visits.
 const STEP_ROWS: usize = 100_000;
 
 /// Ranges of a relation in order, each with its estimated bytes.
 pub type PlanStream = BoxStream<'static, Result<Vec<(KeyRange, ByteCount)>, Fault>>;
 
-/// A plan on its way through a relation.
+/// The state of a plan between steps.
 #[derive(Debug, Clone, Default)]
 struct PlanCursor {
-    /// Start of the range that is being filled.
+    /// The start of the current range.
     start: Bytes,
-    /// Bytes in it so far.
+    /// The size of the current range so far.
     bytes: u64,
-    /// Where the next step goes on.
+    /// The key at which the next step resumes.
     next: Bytes,
 }
 
-/// Cuts ranges while keys pass by.
+/// Splits a sequence of keys into ranges.
 struct Cutter {
     target: u64,
     start: Bytes,
@@ -74,7 +74,8 @@ impl Sink for Cutter {
 }
 
 impl MvccStore {
-    /// Cuts what a window holds of a relation into ranges of about `target` bytes that tile the key space, as a stream.
+    /// Splits a relation's data in `window` into a stream of ranges of about `target` bytes that
+    /// tile the key space.
     ///
     /// # Errors
     /// There is no such relation, or history is gone.

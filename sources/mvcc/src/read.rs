@@ -1,4 +1,4 @@
-//! Reads: streams of batches, each from a short transaction of its own.
+//! Reads, as streams of batches. Each batch has its own short transaction.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -17,13 +17,14 @@ use crate::store::{Inner, MvccStore};
 use crate::walk::{BatchSink, Sink, View, walk};
 use crate::writer::{StepError, StepResult};
 
-/// Bytes of rows after which a batch ends, at the next key. A stream holds two batches: one with the consumer, one read ahead.
+/// The size in bytes after which a batch ends at the next key. A stream holds two batches: the
+/// consumer's and one read ahead.
 pub(crate) const BATCH_LENGTH: usize = 1024 * 1024;
 
-/// Changed keys looked at in one go, whether or not anything comes of them.
+/// The maximum number of changed keys to look up for one batch, whether or not they yield rows.
 const MAX_KEYS_LOOKED_UP: usize = 50_000;
 
-/// Refuses to read from before the garbage-collection threshold.
+/// Rejects a read from before the garbage collection threshold.
 pub(crate) fn history_gone(from: Hlc, threshold: Hlc) -> Result<(), Fault> {
     if from >= threshold {
         return Ok(());
@@ -40,7 +41,7 @@ pub(crate) fn history_gone(from: Hlc, threshold: Hlc) -> Result<(), Fault> {
     ))
 }
 
-/// The position in a member's history that a [`Position`] means.
+/// Converts a [`Position`] to the member's clock value.
 pub(crate) fn hlc(position: Position) -> Result<Hlc, Fault> {
     match position {
         Position::Hlc(hlc) => Ok(hlc),
@@ -75,7 +76,7 @@ impl MvccStore {
         Ok(stream_rows(Arc::clone(&self.inner), view, range))
     }
 
-    /// Streams what a window holds of a relation, in the order of (key ascending, position descending).
+    /// Streams a relation's data in `window`, sorted by key ascending, then position descending.
     ///
     /// # Errors
     /// There is no such relation, or history is gone.
@@ -89,7 +90,7 @@ impl MvccStore {
         Ok(stream_rows(Arc::clone(&self.inner), view, range))
     }
 
-    /// What a window means for a relation.
+    /// Validates `window` and resolves it to a view of the relation.
     pub(crate) async fn view(&self, relation: RelationId, window: Window) -> Result<View, Fault> {
         let upto = hlc(window.upto)?;
         let after = window.after.map(hlc).transpose()?;
@@ -107,7 +108,7 @@ impl MvccStore {
             .relations
             .get(&relation)
             .filter(|record| match after {
-                // What was dropped in a window is still part of its history.
+                // A relation that was dropped in the window is still part of the window's history.
                 Some(_) => record.visibility == Visibility::Online && record.created_at <= upto,
                 None => record.is_visible(upto),
             })
@@ -133,15 +134,16 @@ impl View {
         self.after.unwrap_or(self.upto)
     }
 
-    /// The start of the window, if what changed in it is found through the change index: everything but a table that is new in the
-    /// window, of which all is new.
+    /// Returns the start of the window if its changes can be found through the change index. They
+    /// cannot for a table that was created in the window, because all its rows are new.
     pub(crate) fn indexed_after(&self) -> Option<Hlc> {
         self.after.filter(|after| *after >= self.created_at)
     }
 }
 
 impl Inner {
-    /// Runs a read in a transaction of its own, after checking that what it needs is still there.
+    /// Runs a read in its own transaction, after checking that the history from `from` still
+    /// exists.
     pub(crate) fn read<T>(
         &self,
         from: Hlc,
@@ -153,7 +155,7 @@ impl Inner {
             .map_err(|error| error.into_fault(&self.engine))
     }
 
-    /// Reads one batch; gives the key to go on from, if there is more.
+    /// Reads one batch. Also returns the key to resume from, if more rows remain.
     fn read_batch(
         &self,
         view: &View,
@@ -180,7 +182,7 @@ fn check_threshold(transaction: &ReadTransaction, from: Hlc) -> StepResult<()> {
     history_gone(from, threshold).map_err(StepError::from)
 }
 
-/// Gives the versions in a window to a sink, looking only at keys that changed.
+/// Passes a window's versions to `sink`, visiting only the changed keys.
 fn walk_changes(
     transaction: &ReadTransaction,
     view: &View,
@@ -217,20 +219,21 @@ fn walk_changes(
 
 type Batch = Result<(Vec<Row>, Option<Bytes>), Fault>;
 
-/// Starts reading a batch; it is read whether or not anybody waits for it.
+/// Starts reading a batch in the background.
 fn start_batch(inner: &Arc<Inner>, view: View, range: KeyRange) -> oneshot::Receiver<Batch> {
     let (sender, receiver) = oneshot::channel();
     let reader = Arc::clone(inner);
     inner.env.compute.run(Box::new(move || {
         if !sender.is_closed() {
-            // Nobody waits any more: the stream was dropped.
+            // This fails only if the stream was dropped.
             let _ = sender.send(reader.read_batch(&view, &range));
         }
     }));
     receiver
 }
 
-/// The stream of a view's rows in a range. While the consumer works on a batch, the next one is being read.
+/// Streams a view's rows in a range. The next batch is read while the consumer processes the
+/// current one.
 fn stream_rows(inner: Arc<Inner>, view: View, range: KeyRange) -> RowStream {
     let first = start_batch(&inner, view, range.clone());
     stream::unfold(Some(first), move |pending| {

@@ -18,7 +18,8 @@ use crate::local::{CAPABILITIES, fingerprint};
 use crate::read::hlc;
 use crate::wire;
 
-/// Bytes of rows that one message of a load carries. A load is committed by the message, and what was committed twice is stored once.
+/// The size of the rows in one load message, in bytes. Each message is committed separately, and
+/// committing one twice stores its rows once.
 const LOAD_MESSAGE_LENGTH: usize = 2 * 1024 * 1024;
 
 /// A member over the network. Clones share the connection.
@@ -28,7 +29,8 @@ pub struct RemoteMember {
 }
 
 impl RemoteMember {
-    /// The member at an address (`host:port`); connecting is lazy. The name is for faults.
+    /// Creates a client of the member at `address` (`host:port`). It connects lazily. `name`
+    /// appears in errors.
     ///
     /// # Errors
     /// The address is malformed.
@@ -37,14 +39,14 @@ impl RemoteMember {
         Ok(Self::over(channel, name, address))
     }
 
-    /// The member at the other end of a channel.
+    /// Creates a client over an existing channel.
     pub(crate) fn over(channel: Channel, name: &str, address: &str) -> Self {
         Self {
             link: MemberConnection::new(format!("member {name} at {address}"), channel),
         }
     }
 
-    /// The calls below the trait.
+    /// Returns the underlying connection.
     pub(crate) fn link(&self) -> &MemberConnection {
         &self.link
     }
@@ -240,7 +242,7 @@ impl Source for RemoteMember {
 
     async fn load(&self, job: JobId, table: &TableName, rows: RowBatch) -> Result<(), Fault> {
         let mut rows = rows.into_iter().peekable();
-        // Also without rows: whether the table is there must be known.
+        // Send at least one message even without rows, to check that the table exists.
         loop {
             let (mut part, mut length) = (Vec::new(), 0);
             while length < LOAD_MESSAGE_LENGTH

@@ -1,4 +1,4 @@
-//! Writing a backup back: tables that stay invisible until all of them are published by one commit.
+//! Restores. Their tables stay invisible until one commit publishes them all.
 
 use bytes::Bytes;
 use holdfast_source::{Change, RestoreTable, Row};
@@ -12,14 +12,14 @@ use crate::read::history_gone;
 use crate::store::MvccStore;
 use crate::walk::{SumSink, View, walk};
 
-/// Bytes of rows that one commit of a load takes; larger loads are committed in several steps, which is as good, since loading again
-/// changes nothing.
+/// The size of the rows in one commit of a load, in bytes. Larger loads take several commits, which
+/// is safe because loading is idempotent.
 const LOAD_LENGTH: usize = 4 * 1024 * 1024;
 
-/// Bytes that one step of a fingerprint looks at.
+/// The number of bytes that one fingerprint step reads.
 const FINGERPRINT_STEP: u64 = 32 * 1024 * 1024;
 
-/// After everything.
+/// A position after all others.
 const END_OF_TIME: Hlc = Hlc {
     wall: Timestamp::MAX,
     logical: u32::MAX,
@@ -28,19 +28,19 @@ const END_OF_TIME: Hlc = Hlc {
 /// One step of a fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FingerprintStep {
-    /// What the rows of this step add up to.
+    /// The sum of this step's rows.
     pub sum: RowSum,
-    /// Where to go on; `None` at the end.
+    /// The key to resume from, or `None` at the end.
     pub next: Option<Bytes>,
-    /// As of when the rows were read; the next step takes it.
+    /// The position at which the rows were read. Pass it to the next step.
     pub at: Option<Hlc>,
 }
 
 impl MvccStore {
-    /// Makes the tables of a restore; see [`holdfast_source::Source::prepare_restore`].
+    /// Creates the tables of a restore. See [`holdfast_source::Source::prepare_restore`].
     ///
     /// # Errors
-    /// A name is taken or illegal, or a database is missing.
+    /// A name is taken or invalid, or a database is missing.
     pub async fn prepare_restore(
         &self,
         job: JobId,
@@ -57,10 +57,10 @@ impl MvccStore {
         .await
     }
 
-    /// Writes rows of a prepared table; see [`holdfast_source::Source::load`].
+    /// Writes rows to a prepared table. See [`holdfast_source::Source::load`].
     ///
     /// # Errors
-    /// The table has not been prepared by this job; a row is out of bounds; the disk is full.
+    /// This job has not prepared the table, a row exceeds the limits, or the disk is full.
     pub async fn load(&self, job: JobId, table: &TableName, rows: Vec<Row>) -> Result<(), Fault> {
         for row in &rows {
             match &row.change {
@@ -74,7 +74,7 @@ impl MvccStore {
             }
         }
         let mut rows = rows.into_iter().peekable();
-        // Also without rows: whether the table is there must be known.
+        // Submit at least one request even without rows, to check that the table exists.
         loop {
             let (mut part, mut length) = (Vec::new(), 0);
             while length < LOAD_LENGTH
@@ -95,7 +95,8 @@ impl MvccStore {
         }
     }
 
-    /// Makes all tables of a restore visible at one position; see [`holdfast_source::Source::publish`].
+    /// Makes all tables of a restore visible at one position; see
+    /// [`holdfast_source::Source::publish`].
     ///
     /// # Errors
     /// The store cannot be written.
@@ -123,7 +124,8 @@ impl MvccStore {
         Ok(())
     }
 
-    /// Count and digest of a range of a table; see [`holdfast_source::Source::fingerprint`].
+    /// Returns the row count and digest of a table's range. See
+    /// [`holdfast_source::Source::fingerprint`].
     ///
     /// # Errors
     /// There is no such table, or history is gone.
@@ -146,7 +148,7 @@ impl MvccStore {
         }
     }
 
-    /// Does one step of a fingerprint, from the start of a range.
+    /// Runs one step of a fingerprint, from the start of `range`.
     ///
     /// # Errors
     /// There is no such table, or history is gone.

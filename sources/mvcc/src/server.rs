@@ -1,4 +1,4 @@
-//! Serving a store on an address of its own.
+//! Serves a store on its own address.
 
 use holdfast_env::{Env, PlaintextPolicy};
 use holdfast_proto::{NodesOnly, incoming};
@@ -11,28 +11,32 @@ use tonic::transport::Server;
 use crate::service::service;
 use crate::store::MvccStore;
 
-/// Until a call must have been answered (a stream: started). Above every deadline of the clients here.
+/// The deadline for answering a call or starting a stream. It exceeds the deadlines of this crate's
+/// clients.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Between pings on connections, and until an unanswered one ends the connection: streams of clients that are gone must not stay.
+/// The interval between keep-alive pings, and their timeout. This ends the streams of clients that
+/// have gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// Calls in flight on one connection.
+/// The maximum number of concurrent calls on one connection.
 const MAX_CALLS_PER_CONNECTION: u32 = 256;
 
-/// Bytes in flight to one stream: with HTTP/2's default of 64 KiB a load waits for every window update.
+/// The flow control window of one stream, in bytes. With HTTP/2's default of 64 KiB, a load waits
+/// for every window update.
 const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 
-/// Bytes in flight to one connection.
+/// The flow control window of one connection, in bytes.
 const CONNECTION_WINDOW: u32 = 8 * 1024 * 1024;
 
-/// Between rounds of garbage collection.
+/// The interval between rounds of garbage collection.
 const GC_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long calls in flight may take when the server shuts down.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A store that is being served. Dropping it stops accepting; calls that are in flight end by themselves.
+/// A running server for a store. Dropping it stops accepting connections, and calls in flight end
+/// on their own.
 #[derive(Debug)]
 pub struct ServeHandle {
     address: String,
@@ -41,7 +45,8 @@ pub struct ServeHandle {
     collector: JoinHandle<()>,
 }
 
-/// Serves a store on an address (`host:port`, port 0 takes a free one), and collects its garbage from time to time.
+/// Serves a store on an address (`host:port`, port 0 takes a free one), and collects its garbage
+/// from time to time.
 ///
 /// It serves the processes of the cluster, and everybody without TLS if `plaintext` allows it.
 ///
@@ -72,7 +77,7 @@ pub async fn serve(
         .add_service(NodesOnly::new(plaintext, env.clock.clone()).guard(service(store.clone())));
     let server = tokio::spawn(async move {
         let signal = async move {
-            // An error means that the handle is gone, and then this task is as well.
+            // An error means that the handle was dropped, which also aborts this task.
             let _ = stopped.await;
         };
         server
@@ -98,17 +103,17 @@ async fn collect_garbage(store: MvccStore) {
 }
 
 impl ServeHandle {
-    /// The address that is listened on, with the real port.
+    /// Returns the listening address, with the actual port.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Stops accepting, lets calls in flight end for a while, and ends the service.
+    /// Stops accepting connections, briefly waits for calls in flight, and stops the server.
     pub async fn shutdown(mut self) {
         self.collector.abort();
         if let Some(stop) = self.stop.take() {
-            // The server is gone already if nobody listens.
+            // This fails only if the server has already ended.
             let _ = stop.send(());
         }
         let ended = tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut self.server).await;

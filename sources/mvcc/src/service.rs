@@ -1,4 +1,4 @@
-//! The gRPC service over a store: decodes, calls, encodes.
+//! The gRPC service of a store. It decodes requests, calls the store and encodes the responses.
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -12,10 +12,11 @@ use tonic::{Request, Response, Status};
 use crate::store::MvccStore;
 use crate::wire;
 
-/// Bytes of rows in one message. Far below [`MAX_MESSAGE_SIZE`], so that one more row of the largest size still fits.
+/// The size of the rows in one message, in bytes. It is far below [`MAX_MESSAGE_SIZE`], so that one
+/// more row of maximum size still fits.
 const MESSAGE_LENGTH: usize = 2 * 1024 * 1024;
 
-/// Ranges of a plan in one message: their keys may be long.
+/// The number of planned ranges per message. Their keys may be long.
 const PLAN_MESSAGE_RANGES: usize = 256;
 
 const _: () = assert!(
@@ -37,7 +38,7 @@ pub struct MemberService {
     store: MvccStore,
 }
 
-/// The service of a store, to be added to a tonic server.
+/// Creates a store's service, to be added to a tonic server.
 #[must_use]
 pub fn service(store: MvccStore) -> MvccMemberServer<MemberService> {
     MvccMemberServer::new(MemberService { store })
@@ -48,7 +49,7 @@ pub fn service(store: MvccStore) -> MvccMemberServer<MemberService> {
 /// The result of a call.
 type RpcResult<T> = Result<Response<T>, Status>;
 
-/// Turns a result into an answer.
+/// Converts a result to a gRPC response.
 fn answer<T>(result: Result<T, Fault>) -> RpcResult<T> {
     result
         .map(Response::new)
@@ -59,7 +60,7 @@ fn position_answer(result: Result<Hlc, Fault>) -> RpcResult<v1::MvccPosition> {
     answer(result.map(wire::position_to_wire))
 }
 
-/// Cuts a batch of rows into messages.
+/// Splits a batch of rows into messages.
 fn messages(rows: Vec<Row>) -> Result<Vec<v1::MvccReadBatch>, Fault> {
     let mut messages = Vec::new();
     let (mut current, mut length) = (Vec::new(), 0);

@@ -1,4 +1,4 @@
-//! One member: the store itself, as an application embeds it.
+//! The store of one member, as an application embeds it.
 
 use bytes::Bytes;
 use holdfast_env::Env;
@@ -20,16 +20,16 @@ use crate::read::history_gone;
 use crate::walk::{BatchSink, View, walk};
 use crate::writer::{SharedState, StepResult, Writer};
 
-/// How a store is opened.
+/// The options for opening a store.
 #[derive(Debug, Clone, Copy)]
 pub struct StoreOptions {
-    /// Memory for pages of the store's file.
+    /// The size of the page cache.
     pub cache: ByteCount,
-    /// Writes are refused with `StorageFull` while the disk has less room than this, so that reads, releases of holds and garbage
-    /// collection always find some.
+    /// The free disk space below which writes fail with `StorageFull`. The reserve keeps reads,
+    /// hold releases and garbage collection working.
     pub reserve: ByteCount,
-    /// Reads the whole file when the store is opened, and refuses it if a single page does not match its checksum. Without it, this is done only
-    /// after an unclean stop.
+    /// Whether to verify every page's checksum on open, and reject the file on any mismatch.
+    /// Otherwise this happens only after an unclean stop.
     pub check_integrity: bool,
 }
 
@@ -43,16 +43,18 @@ impl Default for StoreOptions {
     }
 }
 
-/// A multi-version table store. Clones are handles of the same store.
+/// A multi-version table store. Clones refer to the same store.
 ///
 /// # Concurrency
-/// Any number of readers beside one writer; neither waits for the other. A read never keeps a database transaction open for
-/// longer than one batch: it goes on by its position, which is repeatable because versions do not change and the garbage-collection
-/// threshold is checked with every batch.
+/// Any number of readers run alongside one writer, and neither blocks the other. A read keeps a
+/// database transaction open for only one batch, and then resumes at the same position. This is
+/// repeatable because versions are immutable and every batch checks the garbage collection
+/// threshold.
 ///
 /// # Crash consistency
-/// What was acknowledged is durable. After an unclean stop at any instant the store opens at the last acknowledged commit (or at a
-/// later one whose answer was lost), and its clock goes on after every position that it ever showed.
+/// Acknowledged commits are durable. After any unclean stop, the store opens at the last
+/// acknowledged commit, or at a later one whose response was lost. Its clock resumes after every
+/// position that it ever exposed.
 #[derive(Debug, Clone)]
 pub struct MvccStore {
     pub(crate) inner: Arc<Inner>,
@@ -68,43 +70,44 @@ pub(crate) struct Inner {
     pub(crate) queue: CommitQueue,
 }
 
-/// What a member holds and has served.
+/// A member's contents and counters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Everything up to here is durable and will not change.
+    /// The position up to which all data is durable and final.
     pub position: Hlc,
-    /// Reads start here at the earliest.
+    /// The earliest readable position.
     pub threshold: Hlc,
     /// How long history is kept.
     pub ttl: Millis,
-    /// What keeps history from being discarded.
+    /// The holds and their positions.
     pub holds: Vec<(HoldId, Hlc)>,
-    /// Relations that exist, or that were served since the start.
+    /// The relations that exist, or that were served since the process started.
     pub relations: Vec<RelationStatus>,
-    /// Bytes that the store's file takes.
+    /// The size of the store's file.
     pub stored: ByteCount,
-    /// Transactions and loads committed since the start.
+    /// The number of transactions and loads committed since the process started.
     pub commits: u64,
 }
 
-/// What a member has served of one relation.
+/// The state and counters of one relation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RelationStatus {
-    /// Its id.
+    /// The relation's id.
     pub id: RelationId,
-    /// Its name; `None` if it is gone.
+    /// The relation's name, or `None` if its record is gone.
     pub name: Option<TableName>,
     /// `online`, `restoring` or `dropped`.
     pub state: &'static str,
-    /// What was served since the start.
+    /// The counters since the process started.
     pub count: RelationCount,
 }
 
 impl MvccStore {
-    /// Opens the store in a directory of [`Env::disk`], making it if it is not there.
+    /// Opens the store in a directory of [`Env::disk`], creating it if necessary.
     ///
     /// # Errors
-    /// The directory is in use by another process (`Unavailable`), damaged (`Corrupted`), or of an unknown format.
+    /// The directory is in use by another process (`Unavailable`), is damaged (`Corrupted`), or has
+    /// an unknown format.
     pub async fn open(env: Env, directory: &str, options: StoreOptions) -> Result<Self, Fault> {
         let (disk, clock) = (Arc::clone(&env.disk), Arc::clone(&env.clock));
         let directory = directory.trim_end_matches('/').to_owned();
@@ -134,19 +137,20 @@ impl MvccStore {
         })
     }
 
-    /// The present position. Everything committed later lies after it and after `at_least`.
+    /// Returns the current position. All later commits come after it and after `at_least`.
     ///
     /// # Errors
-    /// `FailedPrecondition` if `at_least` is more than [`crate::MAX_CLOCK_OFFSET`] ahead of the wall clock.
+    /// `FailedPrecondition` if `at_least` is more than [`crate::MAX_CLOCK_OFFSET`] ahead of the
+    /// wall clock.
     pub async fn position(&self, at_least: Hlc) -> Result<Hlc, Fault> {
         self.exclusive(move |writer| writer.position(at_least))
             .await
     }
 
-    /// Makes a database.
+    /// Creates a database.
     ///
     /// # Errors
-    /// The name is taken, or illegal.
+    /// The name is taken or invalid.
     pub async fn create_database(&self, name: &str) -> Result<Hlc, Fault> {
         let name = name.to_owned();
         self.change_catalogue(move |catalogue, at| catalogue.create_database(&name, at))
@@ -154,10 +158,10 @@ impl MvccStore {
             .map(|((), at)| at)
     }
 
-    /// Makes a table; the definition is opaque to the store.
+    /// Creates a table. The definition is opaque to the store.
     ///
     /// # Errors
-    /// The database does not exist, or the name is taken or illegal.
+    /// The database does not exist, or the name is taken or invalid.
     pub async fn create_table(
         &self,
         name: &TableName,
@@ -183,7 +187,7 @@ impl MvccStore {
     /// Drops a database with its tables. Their history stays until garbage collection.
     ///
     /// # Errors
-    /// There is no such database, or a restore is filling it.
+    /// There is no such database, or a restore is loading it.
     pub async fn drop_database(&self, name: &str) -> Result<Hlc, Fault> {
         let name = name.to_owned();
         self.change_catalogue(move |catalogue, at| catalogue.drop_database(&name, at))
@@ -191,17 +195,17 @@ impl MvccStore {
             .map(|((), at)| at)
     }
 
-    /// Commits a transaction: all mutations at one position, or none. Of several mutations of one key the last one counts. Durable when it
-    /// returns.
+    /// Commits all mutations atomically and durably, at one position. If a key has several
+    /// mutations, the last one wins.
     ///
     /// # Errors
-    /// A table that does not exist; a row or transaction that is too large; a full disk.
+    /// A table does not exist, a row or the transaction is too large, or the disk is full.
     pub async fn write(&self, mutations: Vec<Mutation>) -> Result<Hlc, Fault> {
         self.commit(mutations, None).await
     }
 
-    /// Commits a transaction, unless one of its keys has changed since a position (`FailedPrecondition`): what a
-    /// read-modify-write needs.
+    /// Commits a transaction for a read-modify-write. Fails with `FailedPrecondition` if one of its
+    /// keys has changed after `since`.
     ///
     /// # Errors
     /// As for [`MvccStore::write`].
@@ -226,7 +230,7 @@ impl MvccStore {
         submit(&self.inner, request, length).await
     }
 
-    /// Reads one row as of a position, or as of now, and tells as of when.
+    /// Reads one row at `at`, or at the current position. Also returns the position that was read.
     ///
     /// # Errors
     /// There is no such table, or history is gone.
@@ -263,7 +267,8 @@ impl MvccStore {
         Ok((at, rows.into_iter().next()))
     }
 
-    /// All rows of a table as of a position or now, in key order: for small tables and tests. [`MvccStore::scan`] streams.
+    /// Returns all rows of a table in key order, at `at` or the current position. Intended for
+    /// small tables and tests. Use [`MvccStore::scan`] to stream.
     ///
     /// # Errors
     /// There is no such table, or history is gone.
@@ -284,10 +289,10 @@ impl MvccStore {
         Ok(rows)
     }
 
-    /// The relations of a target as of a position, sorted by id.
+    /// Returns the target's relations at `at`, sorted by id.
     ///
     /// # Errors
-    /// A name does not exist there, or history is gone.
+    /// A name does not exist at that position, or history is gone.
     pub async fn describe(&self, target: &Target, at: Hlc) -> Result<Vec<Relation>, Fault> {
         let at = self.settled(Some(at)).await?;
         let directory = self.inner.shared.directory();
@@ -295,7 +300,7 @@ impl MvccStore {
         directory.catalogue.describe(target, at)
     }
 
-    /// The relations of a target that were dropped in `(after, upto]`, sorted by id.
+    /// Returns the target's relations that were dropped in `(after, upto]`, sorted by id.
     ///
     /// # Errors
     /// History is gone.
@@ -311,7 +316,7 @@ impl MvccStore {
         Ok(directory.catalogue.dropped(target, after, upto))
     }
 
-    /// The databases of a target themselves; see [`holdfast_source::Source::describe_databases`].
+    /// Returns the target's databases. See [`holdfast_source::Source::describe_databases`].
     ///
     /// # Errors
     /// History is gone.
@@ -328,7 +333,7 @@ impl MvccStore {
         Ok(catalogue.describe_databases(target, after, upto))
     }
 
-    /// The names of the databases as of a position, sorted.
+    /// Returns the sorted names of the databases at `at`.
     ///
     /// # Errors
     /// History is gone.
@@ -339,10 +344,11 @@ impl MvccStore {
         Ok(directory.catalogue.databases_at(at))
     }
 
-    /// Keeps everything that is needed to read at or after a position, until released. Placing it again moves it.
+    /// Retains all data needed to read at or after `at`, until the hold is released. Calling this
+    /// again moves the hold.
     ///
     /// # Errors
-    /// `HistoryGone` if some of it has been discarded already.
+    /// `HistoryGone` if some of the data was already discarded.
     pub async fn hold(&self, hold: HoldId, at: Hlc) -> Result<(), Fault> {
         if self.inner.shared.directory().holds.get(&hold) == Some(&at) {
             return Ok(());
@@ -357,7 +363,7 @@ impl MvccStore {
         .await
     }
 
-    /// Ends a hold; one that does not exist is no error.
+    /// Releases a hold. Succeeds if the hold does not exist.
     ///
     /// # Errors
     /// The store cannot be written.
@@ -374,7 +380,7 @@ impl MvccStore {
         .await
     }
 
-    /// Sets how long history is kept. What has been discarded already stays so.
+    /// Sets how long history is kept. This does not bring back discarded history.
     ///
     /// # Errors
     /// The store cannot be written.
@@ -388,10 +394,10 @@ impl MvccStore {
         .await
     }
 
-    /// What the member holds and has served.
+    /// Returns the member's contents and counters.
     ///
     /// # Errors
-    /// The store's file cannot be looked at.
+    /// The size of the store's file cannot be read.
     pub fn status(&self) -> Result<MemberStatus, Fault> {
         let shared = &self.inner.shared;
         let directory = shared.directory();
@@ -429,15 +435,15 @@ impl MvccStore {
         })
     }
 
-    /// The table that a name means at a position, and when it was created.
+    /// Returns the id and creation position of the table that has this name at `at`.
     pub(crate) fn table_at(&self, table: &TableName, at: Hlc) -> Result<(RelationId, Hlc), Fault> {
         let directory = self.inner.shared.directory();
         let (id, record) = directory.catalogue.table_at(table, at)?;
         Ok((id, record.created_at))
     }
 
-    /// A position at which reads are repeatable: the given one, once nothing can be committed at or before it any more, or the present
-    /// one.
+    /// Returns a position at which reads are repeatable: `at`, once nothing more can commit at or
+    /// before it, or else the current position.
     pub(crate) async fn settled(&self, at: Option<Hlc>) -> Result<Hlc, Fault> {
         match at {
             Some(at) if at <= self.inner.shared.stable() => Ok(at),
@@ -446,7 +452,7 @@ impl MvccStore {
         }
     }
 
-    /// Runs something as the only writer, off the event loop.
+    /// Runs `work` as the only writer, off the event loop.
     pub(crate) async fn exclusive<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Writer) -> Result<T, Fault> + Send + 'static,
@@ -455,7 +461,7 @@ impl MvccStore {
         self.inner.env.blocking(move || work(&mut writer)).await
     }
 
-    /// Runs a read that starts at a position, off the event loop.
+    /// Runs a read that needs the history since `from`, off the event loop.
     pub(crate) async fn reading<T: Send + 'static>(
         &self,
         from: Hlc,
@@ -480,7 +486,7 @@ impl MvccStore {
 }
 
 impl From<Mutation> for Row {
-    /// The mutation as a row version at no position in particular.
+    /// Converts the mutation to a row version with a placeholder position.
     fn from(mutation: Mutation) -> Self {
         Self {
             key: mutation.key,

@@ -1,4 +1,5 @@
-//! Walking versions in key order: the one place that knows which versions a window sees.
+//! Scans versions in key order. This is the only code that decides which versions a window
+//! contains.
 
 use bytes::Bytes;
 use holdfast_source::{Change, Row};
@@ -9,43 +10,45 @@ use crate::engine::corrupted;
 use crate::layout::{self, Raw};
 use crate::writer::StepResult;
 
-/// Versions passed over before the walk seeks instead of stepping.
+/// The number of versions to skip one by one before seeking instead.
 const SEEK_AFTER: usize = 12;
 
-/// Versions looked at in one go: it bounds how long a read transaction stays open over rows of which nothing is visible.
+/// The maximum number of versions per scan. It bounds how long a read transaction stays open over
+/// invisible rows.
 const MAX_SCANNED: usize = 200_000;
 
-/// Which versions of a relation are looked for.
+/// Selects versions of a relation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct View {
     pub(crate) relation: RelationId,
-    /// What the position zero of bulk-loaded rows stands for.
+    /// The position that replaces zero in bulk-loaded rows.
     pub(crate) created_at: Hlc,
-    /// `None`: what is visible at `upto`; otherwise what changed in `(after, upto]`, deletions included.
+    /// With `None`, selects the rows visible at `upto`. Otherwise selects the changes in `(after,
+    /// upto]`, including deletions.
     pub(crate) after: Option<Hlc>,
     pub(crate) upto: Hlc,
-    /// Every version in the window, instead of the last of each key.
+    /// Whether to select every version in the window, instead of the last of each key.
     pub(crate) history: bool,
 }
 
-/// What takes the versions that a walk finds, in the order of (key ascending, position descending).
+/// Receives the versions that a walk finds, sorted by key ascending, then position descending.
 pub(crate) trait Sink {
-    /// Takes a version; `None` is a deletion.
+    /// Receives a version. `None` is a deletion.
     fn take(&mut self, key: &[u8], position: Hlc, value: Option<&[u8]>) -> StepResult<()>;
 
-    /// Whether the walk shall stop before the next key.
+    /// Whether the walk should stop before the next key.
     fn is_full(&self) -> bool;
 }
 
-/// Where in the versions of a key the walk is.
+/// The walk's position within the versions of one key.
 #[derive(Default)]
 struct Cursor {
-    /// The row-key prefix of the key; empty before the first one.
+    /// The key's row-key prefix. Empty before the first key.
     prefix: Vec<u8>,
     key: Vec<u8>,
-    /// Nothing more is wanted of this key.
+    /// Whether the remaining versions of this key can be skipped.
     decided: bool,
-    /// Versions passed over since the last seek.
+    /// The number of versions skipped since the last seek.
     skipped: usize,
 }
 
@@ -59,7 +62,7 @@ impl Cursor {
         self.skipped = 0;
     }
 
-    /// Passes over a version; gives the row key to seek to when stepping has taken long enough.
+    /// Skips a version. After enough skips, returns the row key to seek to.
     fn skip(&mut self, view: &View) -> Option<Vec<u8>> {
         self.skipped += 1;
         if self.skipped < SEEK_AFTER {
@@ -74,7 +77,8 @@ impl Cursor {
     }
 }
 
-/// Gives the versions of a range to a sink, until the range ends (`None`) or the sink is full: then the key to go on from.
+/// Passes a range's versions to `sink`. Returns the key to resume from if it stops early, or `None`
+/// at the end of the range.
 pub(crate) fn walk(
     rows: &impl ReadableTable<Raw, Raw>,
     view: &View,
@@ -141,10 +145,12 @@ struct Slot {
     position: Hlc,
 }
 
-/// What a row costs in memory besides key and value: many tiny rows must not make a huge batch.
+/// The memory overhead of a row, in bytes. Counting it keeps many tiny rows from forming a huge
+/// batch.
 const ROW_OVERHEAD: usize = 64;
 
-/// The most that the versions of one key may take in one window, in bytes: they are not split between batches.
+/// The maximum size of one key's versions in a window, in bytes. They are never split between
+/// batches.
 const MAX_KEY_HISTORY: usize = 256 * 1024 * 1024;
 
 impl BatchSink {
@@ -160,7 +166,7 @@ impl BatchSink {
         self.arena.len() + self.rows.len() * ROW_OVERHEAD
     }
 
-    /// The rows taken.
+    /// Returns the collected rows.
     pub(crate) fn into_rows(self) -> Vec<Row> {
         let arena = Bytes::from(self.arena);
         self.rows
@@ -209,7 +215,7 @@ impl Sink for BatchSink {
     }
 }
 
-/// Sums rows up.
+/// Computes a row sum.
 #[derive(Debug)]
 pub(crate) struct SumSink {
     budget: u64,

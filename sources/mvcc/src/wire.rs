@@ -13,7 +13,7 @@ use crate::mutation::Mutation;
 use crate::read::hlc;
 use crate::store::{MemberStatus, RelationStatus};
 
-/// The fault for a message that lacks something.
+/// Builds the error for a message that lacks a required field.
 pub(crate) fn missing(what: &str) -> Fault {
     Fault::new(
         ErrorCode::InvalidArgument,

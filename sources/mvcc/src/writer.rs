@@ -1,13 +1,16 @@
-//! The one writer of a member: everything that changes the store goes through it, one transaction at a time.
+//! The single writer of a member. All changes to the store go through it, one transaction at a
+//! time.
 //!
 //! # Invariants
-//! * Positions are given out here and nowhere else, under the writer's lock: when the lock is free, every transaction with a position up to
-//!   [`SharedState::stable`] is durable and visible, and none will ever be added. A read at such a position is therefore repeatable.
-//! * What is cached in memory is replaced after the commit, never before.
+//! * Only the writer issues positions, under its lock. When the lock is free, every transaction up
+//!   to [`SharedState::stable`] is durable and visible, and no more can be added. A read at such a
+//!   position is therefore repeatable.
+//! * Cached state is replaced after the commit, never before.
 //!
 //! # Crash consistency
-//! Each transaction carries a sequence number. When a commit fails, the file is opened again and the number tells whether it became
-//! durable nevertheless: the caller learns what happened, not that something did.
+//! Each transaction carries a sequence number. If a commit fails, the writer reopens the file and
+//! uses that number to check whether the commit became durable anyway. The caller therefore gets
+//! the actual outcome.
 
 use holdfast_env::Clock;
 use holdfast_types::{ErrorCode, Fault, Hlc, RelationId, Timestamp};
@@ -23,7 +26,7 @@ use crate::layout::{self, IndexRun, META, META_CLOCK_BOUND, META_SEQUENCE, RUNS}
 
 /// Why a step of a transaction stopped.
 pub(crate) enum StepError {
-    /// The request cannot be done.
+    /// The request was rejected.
     Fault(Fault),
     /// The database failed.
     Engine(redb::Error),
@@ -51,7 +54,7 @@ macro_rules! engine_errors {
 engine_errors!(redb::TableError, redb::StorageError, redb::TransactionError);
 
 impl StepError {
-    /// The error as callers see it.
+    /// Converts the error for callers.
     pub(crate) fn into_fault(self, engine: &Engine) -> Fault {
         match self {
             Self::Fault(fault) => fault,
@@ -69,7 +72,7 @@ pub(crate) struct SharedState {
 }
 
 impl SharedState {
-    /// Catalogue, holds, threshold and settings as of the last commit.
+    /// Returns the catalogue, holds, threshold and settings as of the last commit.
     pub(crate) fn directory(&self) -> Arc<Directory> {
         Arc::clone(
             &self
@@ -79,7 +82,8 @@ impl SharedState {
         )
     }
 
-    /// Every transaction up to here is durable and visible, and none will be added.
+    /// Returns the position up to which every transaction is durable and visible, and no more can
+    /// be added.
     pub(crate) fn stable(&self) -> Hlc {
         *self.lock_stable()
     }
@@ -89,11 +93,11 @@ impl SharedState {
     }
 }
 
-/// What a transaction changes in memory once it is durable.
+/// The changes to apply in memory once a transaction is durable.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryUpdate {
     pub(crate) directory: Option<Directory>,
-    /// The newest run of a relation; `None` if it has none any more.
+    /// The newest run of each affected relation. `None` evicts the cached run.
     pub(crate) runs: BTreeMap<RelationId, Option<IndexRun>>,
 }
 
@@ -105,12 +109,12 @@ pub(crate) struct Writer {
     wall: Arc<dyn Clock>,
     clock: HybridClock,
     sequence: u64,
-    /// The newest runs of relations that were written since the start.
+    /// The newest run of each relation written since the process started.
     runs: BTreeMap<RelationId, IndexRun>,
 }
 
 impl Writer {
-    /// Opens what is stored, and makes an empty store if there is nothing.
+    /// Opens the stored data, or initialises an empty store.
     pub(crate) fn open(engine: Arc<Engine>, wall: Arc<dyn Clock>) -> Result<Self, Fault> {
         let transaction = engine.write()?;
         let loaded = Directory::load(&transaction)
@@ -139,22 +143,24 @@ impl Writer {
         Ok(writer)
     }
 
-    /// The wall clock.
+    /// Returns the wall clock time.
     pub(crate) fn now(&self) -> Timestamp {
         self.wall.now()
     }
 
-    /// The last position given out.
+    /// Returns the last issued position.
     pub(crate) fn last(&self) -> Hlc {
         self.clock.last()
     }
 
-    /// A position for something that is about to be committed. It may be shown only after [`Writer::run`].
+    /// Issues a position for the next commit. It must not be exposed before [`Writer::run`]
+    /// returns.
     pub(crate) fn tick(&mut self) -> Hlc {
         self.clock.tick(self.wall.now(), Hlc::ZERO)
     }
 
-    /// The present position, moving the clock to at least `at_least`. Everything committed later lies after it.
+    /// Advances the clock to `at_least` and returns the current position. All later commits come
+    /// after it.
     pub(crate) fn position(&mut self, at_least: Hlc) -> Result<Hlc, Fault> {
         let wall = self.wall.now();
         self.clock.check_offset(wall, at_least)?;
@@ -166,8 +172,8 @@ impl Writer {
         Ok(position)
     }
 
-    /// Runs one transaction: durable when this returns `Ok`, and without any effect otherwise (unless the fault says that the outcome is
-    /// unknown).
+    /// Runs one transaction. On `Ok` it is durable. On an error it had no effect, unless the error
+    /// reports an unknown outcome.
     pub(crate) fn run<T>(
         &mut self,
         work: impl FnOnce(&Self, &WriteTransaction) -> StepResult<(T, MemoryUpdate)>,
@@ -185,7 +191,7 @@ impl Writer {
         }
     }
 
-    /// Changes the directory in one transaction; nothing is written if the change is refused.
+    /// Changes the directory in one transaction. Writes nothing if `change` fails.
     pub(crate) fn change<T>(
         &mut self,
         change: impl FnOnce(&mut Directory) -> Result<T, Fault>,
@@ -264,16 +270,16 @@ impl Writer {
         Ok(())
     }
 
-    /// Comes back from an error within a transaction that has been dropped.
+    /// Recovers from an error in a transaction that was already dropped.
     fn abandon(&self, error: StepError) -> Fault {
         if let StepError::Engine(_) = error {
-            // If that fails as well, the next use tries again.
+            // If reopening fails, the next use retries.
             let _ = self.engine.reopen();
         }
         error.into_fault(&self.engine)
     }
 
-    /// Finds out whether a commit that failed is durable.
+    /// Determines whether a failed commit became durable.
     fn settle(&self, sequence: u64, error: redb::Error) -> Result<(), Fault> {
         let fault = self.engine.fault(error);
         let found = self

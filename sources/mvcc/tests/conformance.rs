@@ -1,4 +1,5 @@
-//! The conformance suite over every way to reach a store: in the process, over real sockets, and on a disk in memory.
+//! Runs the conformance suite against a store in process, over real sockets, and on an in-memory
+//! disk.
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
-//! What is in a database: relations with their layouts and handling, as its catalogs show them.
+//! Reads a database's relations, with their layouts and handling, from its system catalogs.
 //!
-//! Everything is read by ordinary queries, so that it is what the transaction's snapshot shows, and only what must be current is
-//! asked of functions that look past the snapshot.
+//! Ordinary queries are used, so the results reflect the transaction's snapshot. Functions that
+//! bypass the snapshot are used only for values that must be current.
 
 mod classify;
 mod columns;

@@ -1,8 +1,9 @@
-//! The change stream: what was committed between two positions, in order, in terms of rows.
+//! The change log: the row changes committed between two positions, in order.
 //!
-//! It is read by SQL (`pg_logical_slot_peek_binary_changes`), which costs the server a third of what a walsender does. Nothing is confirmed by
-//! reading: the same window can be read again, with the same events at the same positions. Transactions are never collected: an event is passed
-//! on as it arrives, and who stores events must be able to take one twice.
+//! It is read through SQL (`pg_logical_slot_peek_binary_changes`), which costs the server a third
+//! as much as a walsender. Reading confirms nothing, so the same window can be read again and
+//! yields the same events at the same positions. Transactions are never buffered. Each event is
+//! passed on as it arrives, so a consumer that stores events must tolerate duplicates.
 
 mod event;
 mod reader;

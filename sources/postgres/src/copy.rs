@@ -1,4 +1,5 @@
-//! `COPY … (FORMAT binary)`: read and written as a stream, holding one row at a time. Values are walked over, never decoded.
+//! Streaming readers and writers for `COPY … (FORMAT binary)`, which hold one row at a time. Values
+//! are skipped, never decoded.
 
 mod blocks;
 mod reader;
@@ -11,7 +12,7 @@ pub use reader::{CopyReader, MAX_ROW};
 pub use rows::CopyRows;
 pub use writer::CopyWriter;
 
-/// What a binary copy begins with.
+/// The signature at the start of a binary copy.
 const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xff\r\n\0";
 
 /// The field count that ends a binary copy.

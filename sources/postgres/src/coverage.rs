@@ -1,7 +1,8 @@
-//! Which relations of a database a backup covers.
+//! Determines which relations of a database a backup covers.
 //!
-//! A partitioned table has no rows of its own. Its partitions come with it, on all levels, whatever their names and schemas are. A table that inherits
-//! from another one has rows of its own, as that one has, and comes if it is named itself.
+//! A partitioned table has no rows of its own. It includes its partitions at all levels, whatever
+//! their names and schemas. With inheritance, both parent and child have their own rows, and a
+//! child is only included if it is named itself.
 
 use holdfast_types::{Fault, TableName, Target, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,8 +11,9 @@ use crate::catalog::RelationFacts;
 use crate::layout::Oid;
 use crate::session::Session;
 
-/// Those of a database's relations that a target covers. Each relation comes with its name (`schema.table`) and, if it is a partition, with the table that it is
-/// attached to. Those in `by_number` are covered whatever their names are.
+/// Returns the relations of a database that `target` covers. Each item of `relations` has an OID, a
+/// name (`schema.table`) and, for a partition, its parent. The OIDs in `by_number` are covered
+/// regardless of their names.
 pub(crate) fn covered(
     (target, database): (&Target, &str),
     by_number: &BTreeSet<Oid>,
@@ -41,7 +43,7 @@ pub(crate) fn covered(
     covered
 }
 
-/// The same of relations as the catalogs show them.
+/// Like `covered`, for relations read from the catalogs.
 pub(crate) fn covered_relations(
     target: (&Target, &str),
     by_number: &BTreeSet<Oid>,
@@ -54,10 +56,10 @@ pub(crate) fn covered_relations(
     covered(target, by_number, relations)
 }
 
-/// A target with the names that the partitions of its tables have now.
+/// Extends a target with the current names of its tables' partitions.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(crate) async fn with_partitions(
     session: &Session,
     target: &Target,

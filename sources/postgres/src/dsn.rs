@@ -1,4 +1,4 @@
-//! How a member is reached: a connection string, read as libpq reads it.
+//! A member's connection string, parsed as libpq does.
 
 pub mod connection_string;
 pub mod keywords;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use connection_string::Settings;
 
-/// How long opening a session may take when the connection string does not say.
+/// The default timeout for opening a session.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// PostgreSQL's port.
@@ -19,7 +19,7 @@ const DEFAULT_PORT: u16 = 5432;
 /// Where the server listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Host {
-    /// A host name or address.
+    /// The level of TLS protection, with libpq's names and meanings.
     Tcp(String),
     /// The directory of a local socket.
     Local(String),
@@ -28,21 +28,21 @@ pub enum Host {
 /// How far the connection is protected, with libpq's names and meanings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TlsMode {
-    /// Never TLS.
+    /// Never use TLS.
     Disable,
     /// TLS if the server offers it, and passes the check against `sslrootcert` if that is given
     /// (libpq's default; `allow` means the same here).
     Prefer,
-    /// TLS or nothing; the certificate is not checked.
+    /// Require TLS, without verifying the certificate.
     Require,
     /// The certificate must come from a known authority.
     VerifyCa,
-    /// And be the host's.
+    /// The certificate must also match the host name.
     VerifyFull,
 }
 
 impl TlsMode {
-    /// Its name in a connection string.
+    /// Returns the mode's name in a connection string.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -60,20 +60,20 @@ impl TlsMode {
 pub enum Binding {
     /// Never.
     Disable,
-    /// Where the server can.
+    /// If the server supports it.
     Prefer,
-    /// Or the session is refused.
+    /// Always. The session fails without it.
     Require,
 }
 
-/// A connection string, taken apart. `Debug` and `Display` never show the password.
+/// A parsed connection string. `Debug` and `Display` never show the password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dsn {
     /// Where the server listens: `hostaddr`, or else `host`.
     pub host: Host,
-    /// The name that its certificate must have, if that is not the host: `host` beside `hostaddr`.
+    /// The name that the server's certificate must have: `host`, if `hostaddr` is also given.
     pub certificate_name: Option<String>,
-    /// Its port.
+    /// The server's port.
     pub port: u16,
     /// The role.
     pub user: String,
@@ -81,9 +81,9 @@ pub struct Dsn {
     pub password: Option<Secret>,
     /// The database.
     pub database: String,
-    /// How far the connection is protected.
+    /// The level of TLS protection.
     pub tls: TlsMode,
-    /// A file with the authorities' certificates (PEM), their text itself, or `system`.
+    /// The root certificates: a PEM file, the PEM text itself, or `system`.
     pub root_certificates: Option<String>,
     /// A file with the client's certificate chain (PEM), or its text.
     pub client_certificate: Option<String>,
@@ -93,14 +93,15 @@ pub struct Dsn {
     pub binding: Binding,
     /// How long opening a session may take.
     pub connect_timeout: Duration,
-    /// What `pg_stat_activity` shows.
+    /// The application name shown in `pg_stat_activity`.
     pub application_name: String,
-    /// Arguments for the server's process: `-c role=backup`. Settings that sessions make themselves win.
+    /// Command-line options for the server process, such as `-c role=backup`. The session's own
+    /// settings take precedence.
     pub options: Option<String>,
 }
 
 impl Dsn {
-    /// The same server and role, another database.
+    /// Returns a copy that connects to another database.
     #[must_use]
     pub fn with_database(&self, database: &str) -> Self {
         Self {
@@ -161,7 +162,7 @@ impl Dsn {
             }
         };
         let connect_timeout = match take("connect_timeout").map(|text| text.trim().parse::<i32>()) {
-            // As in libpq, what is not above zero is as good as not given.
+            // As in libpq, a value of zero or less counts as unset.
             Some(Ok(..=0)) | None => CONNECT_TIMEOUT,
             Some(Ok(seconds)) => Duration::from_secs(u64::from(seconds.unsigned_abs())),
             Some(Err(_)) => return Err(invalid("connect_timeout is not a number of seconds")),
@@ -214,7 +215,7 @@ fn tls_mode(mode: Option<&str>, root: Option<&str>) -> Result<TlsMode, Fault> {
 }
 
 impl fmt::Display for Dsn {
-    /// Role, server and database: what a message may name.
+    /// Shows only the role, server and database, which are safe in messages.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}/{}", self.user, self.address(), self.database)
     }
@@ -229,7 +230,7 @@ impl FromStr for Dsn {
     }
 }
 
-/// The error never repeats the string: it may hold a password.
+/// Builds a parse error. It must never quote the string, which may contain a password.
 fn invalid(message: impl Into<String>) -> Fault {
     Fault::new(ErrorCode::InvalidArgument, message)
 }

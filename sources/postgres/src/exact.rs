@@ -1,10 +1,13 @@
-//! A snapshot at an exact position, F: all transactions whose commit record lies before F are in it, and no others.
+//! A snapshot at an exact LSN, used as a backup's final snapshot. It contains exactly the
+//! transactions whose commit records precede that LSN.
 //!
-//! A temporary slot gives it: its consistent point and its exported snapshot belong together. The snapshot is taken over at once by sessions
-//! of our own ("holders"), which export it again, and the slot goes.
+//! A temporary slot provides it, because the slot's exported snapshot matches its consistent point.
+//! Holdfast's own sessions, the *holders*, immediately import the snapshot and export it again. The
+//! slot is then dropped.
 //!
 //! # Crash consistency
-//! Nothing remains of a snapshot whose holders are gone. Work under it is done again under a later one; importers that are under way finish.
+//! A snapshot is lost when all its holders are gone. Its work is then repeated under a later
+//! snapshot. Transactions that already imported it can finish.
 
 use futures::try_join;
 use holdfast_env::Env;
@@ -17,10 +20,10 @@ use crate::layout::{Lsn, Oid};
 use crate::replication::ReplicationSession;
 use crate::session::{Purpose, Session};
 
-/// How often a snapshot is tried to be taken before its importer gives up: the exporting session lives for as long as this takes.
+/// The number of sessions that hold a snapshot, so that it survives the loss of one.
 const HOLDERS: usize = 2;
 
-/// A snapshot that can be imported while this lives.
+/// A snapshot that can be imported as long as this value lives.
 #[derive(Debug)]
 pub struct HeldSnapshot {
     lsn: Lsn,
@@ -35,18 +38,20 @@ struct Holder {
 }
 
 impl HeldSnapshot {
-    /// Takes a snapshot at an exact position. Waits until every transaction that is writing now, on the whole server, has ended.
+    /// Takes a snapshot at an exact position. Waits for all transactions that are currently
+    /// writing, anywhere on the server.
     ///
     /// # Errors
-    /// `DeadlineExceeded`, naming them, if they do not end in time, `ResourceExhausted` without a free slot, or what else the server says.
+    /// `DeadlineExceeded`, naming the transactions, if they do not end in time. `ResourceExhausted`
+    /// if no slot is free. Any other server error.
     pub async fn exact(env: &Env, dsn: &Dsn, deadline: Duration) -> Result<Self, Fault> {
         Self::exact_showing(env, dsn, deadline, &|_| {}).await
     }
 
-    /// As [`HeldSnapshot::exact`]; `show` is told now and then who is waited for.
+    /// Like [`HeldSnapshot::exact`], but periodically reports the blocking transactions to `show`.
     ///
     /// # Errors
-    /// As there.
+    /// The same as `exact`.
     pub async fn exact_showing(
         env: &Env,
         dsn: &Dsn,
@@ -56,7 +61,7 @@ impl HeldSnapshot {
         let holder = || Box::pin(Session::connect(env, dsn, Purpose::Control));
         let slots = Box::pin(ReplicationSession::connect(env, dsn));
         let (first, second, mut slots) = try_join!(holder(), holder(), slots)?;
-        // A temporary slot belongs to its session; the process makes the name its own.
+        // A temporary slot belongs to its session, so the backend's pid makes the name unique.
         let name = format!("holdfast_exact_{}", slots.pid());
         let slot = create_slot(&first, &mut slots, &name, true, deadline, show).await?;
         let mut held = Self {
@@ -68,15 +73,16 @@ impl HeldSnapshot {
             import(&session, &slot.snapshot).await?;
             held.add(session).await?;
         }
-        // Dropped with its session, but its hold on log and catalogs should not wait for that.
+        // The slot would be dropped with its session, but release its WAL and catalog rows now.
         slots.drop_slot(&name).await?;
         Ok(held)
     }
 
-    /// Takes a snapshot without a slot, for snapshot mode. Its position is only an upper bound: the end of the log just after.
+    /// Takes a snapshot without a slot, for snapshot mode. Its position is only an upper bound: the
+    /// end of the WAL just afterwards.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub async fn plain(env: &Env, dsn: &Dsn) -> Result<Self, Fault> {
         let first = Session::connect(env, dsn, Purpose::Control).await?;
         let second = Session::connect(env, dsn, Purpose::Control).await?;
@@ -106,7 +112,7 @@ impl HeldSnapshot {
         Ok(())
     }
 
-    /// The position: F, exclusive; or an upper bound if the snapshot is a plain one.
+    /// Returns the snapshot's LSN, exclusive. For a plain snapshot, this is only an upper bound.
     #[must_use]
     pub fn lsn(&self) -> Lsn {
         self.lsn
@@ -118,7 +124,7 @@ impl HeldSnapshot {
         self.exact
     }
 
-    /// What to import, in this process or another: see [`import`].
+    /// Returns the id that any process can pass to [`import`].
     ///
     /// # Errors
     /// `Unavailable` if no holder is left.
@@ -129,10 +135,10 @@ impl HeldSnapshot {
             .ok_or_else(lost)
     }
 
-    /// Sees which holders still hold, drops the others and puts new ones in their place. Call it every now and then.
+    /// Checks the holders and replaces those that are dead. Call this periodically.
     ///
     /// # Errors
-    /// `Unavailable` if no holder is left: the snapshot is gone.
+    /// `Unavailable` if no holder is left, which means that the snapshot is lost.
     pub async fn keep(&mut self, env: &Env, dsn: &Dsn) -> Result<(), Fault> {
         let mut alive = Vec::with_capacity(HOLDERS);
         for holder in std::mem::take(&mut self.holders) {
@@ -150,7 +156,8 @@ impl HeldSnapshot {
         Ok(())
     }
 
-    /// A session that is inside the snapshot, for catalog queries. It must not be used for anything that can fail.
+    /// Returns a session inside the snapshot, for catalog queries. Do not use it for statements
+    /// that can fail.
     ///
     /// # Errors
     /// `Unavailable` if no holder is left.
@@ -169,10 +176,10 @@ fn lost() -> Fault {
     )
 }
 
-/// Begins a transaction in `session` that sees exactly what an exported snapshot does.
+/// Begins a transaction in `session` under an exported snapshot.
 ///
 /// # Errors
-/// `Unavailable` if the snapshot is gone; what else the server says.
+/// `Unavailable` if the snapshot is gone, or any other server error.
 pub async fn import(session: &Session, snapshot: &str) -> Result<(), Fault> {
     let sql = format!(
         "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}",
@@ -180,7 +187,8 @@ pub async fn import(session: &Session, snapshot: &str) -> Result<(), Fault> {
     );
     match session.execute(&sql).await {
         Ok(()) => Ok(()),
-        // "invalid snapshot identifier" (22023): its exporter ended. The other is of another database.
+        // "invalid snapshot identifier" (22023) means that the exporter has ended. The other error
+        // means that the snapshot belongs to another database.
         Err(fault) if fault.message.contains("22023") || fault.message.contains("snapshot") => {
             session.execute("ROLLBACK").await?;
             Err(Fault::new(
@@ -192,10 +200,11 @@ pub async fn import(session: &Session, snapshot: &str) -> Result<(), Fault> {
     }
 }
 
-/// The end of the server's log, written or not: an upper bound for what is visible now. On a standby the end of what is replayed.
+/// Returns the end of the server's WAL, including unwritten records. This is an upper bound for the
+/// visible commits. On a standby, returns the end of the replayed WAL.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn log_end(session: &Session) -> Result<Lsn, Fault> {
     let row = session
         .query_one(
@@ -207,7 +216,7 @@ pub async fn log_end(session: &Session) -> Result<Lsn, Fault> {
     parse_lsn(row.get(0))
 }
 
-/// A position as the server wrote it.
+/// Parses an LSN that the server returned.
 pub(crate) fn parse_lsn(text: Option<&str>) -> Result<Lsn, Fault> {
     text.and_then(|text| text.parse().ok()).ok_or_else(|| {
         Fault::new(
@@ -217,20 +226,21 @@ pub(crate) fn parse_lsn(text: Option<&str>) -> Result<Lsn, Fault> {
     })
 }
 
-/// A relation that the session's snapshot does not show as it is now.
+/// A relation that was truncated, rewritten or dropped after the session's snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MovedRelation {
     /// The relation.
     pub oid: Oid,
-    /// It exists no more; otherwise its rows are in another file.
+    /// Whether the relation was dropped. Otherwise it has a new file.
     pub dropped: bool,
 }
 
-/// Relations whose rows moved since the session's snapshot: truncated, rewritten or dropped. The snapshot sees them empty, or cannot read
-/// them; rows that were read of them before this was asked count only if they are not in the answer.
+/// Returns the relations that were truncated, rewritten or dropped since the session's snapshot.
+/// The snapshot sees them as empty, or cannot read them. Rows read before this call are only valid
+/// if their relation is not in the result.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn moved_since(session: &Session) -> Result<Vec<MovedRelation>, Fault> {
     let rows = session
         .query(

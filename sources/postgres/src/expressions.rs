@@ -1,8 +1,10 @@
-//! Expressions of objects that use operators or functions other than PostgreSQL's own.
+//! Finds expressions that use operators or functions that are not built in.
 //!
-//! PostgreSQL's text of a definition does not name all of its operators: not those of `IS DISTINCT FROM`, `NULLIF`, `CASE x WHEN` and `JOIN … USING`. Read
-//! under another search path it is refused, or means something else. And a function may look for names under the search path of whoever runs it. So a
-//! backup says what each such expression uses, and which search path its owner has; a restore finds the path under which it is the same.
+//! PostgreSQL's text of a definition omits some operators: those of `IS DISTINCT FROM`, `NULLIF`,
+//! `CASE x WHEN` and `JOIN … USING`. Under a different search path, the text is rejected or changes
+//! its meaning. A function may also resolve names through its caller's search path. A backup
+//! therefore records what each such expression uses, and its owner's search path. A restore finds a
+//! path under which the expression is the same.
 
 use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
@@ -13,27 +15,29 @@ use crate::layout::Oid;
 use crate::session::Session;
 use crate::text_row::ask;
 
-/// An object with such an expression.
+/// An object with an expression that uses non-built-in operators or functions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expression {
     /// The system catalog of the object.
     pub catalog: Oid,
-    /// Its row there.
+    /// The object's OID in that catalog.
     pub oid: Oid,
-    /// The system catalog of the relation, type or function that it belongs to, or is.
+    /// The system catalog of the object's home: the relation, type or function that it is or
+    /// belongs to.
     pub home_catalog: Oid,
-    /// That one's row.
+    /// The OID of the home object.
     pub home: Oid,
     /// The kinds of expressions, each with the operator or function that it uses.
     pub uses: Vec<String>,
-    /// Schemas of these operators and functions.
+    /// The schemas of these operators and functions.
     pub schemas: Vec<String>,
-    /// The owner's search path in the database, his name in the place of `$user`.
+    /// The owner's search path in the database, with `$user` replaced by the owner's name.
     pub search_path: String,
 }
 
 impl Expression {
-    /// The search path under which its functions find what they found at the source: the owner's, and then the schemas of what it uses.
+    /// Returns a search path under which the object's functions resolve names as they did at the
+    /// source: the owner's path, followed by `schemas`.
     #[must_use]
     pub fn running_path(&self) -> String {
         let schemas = self.schemas.iter().map(String::as_str);
@@ -41,7 +45,7 @@ impl Expression {
     }
 }
 
-/// What an object uses, from the text of its stored form `t.tree`.
+/// Extracts the operators and functions that an object uses from its stored node tree, `t.tree`.
 const USES: &str = "
   SELECT json_agg(DISTINCT x.use) AS uses, json_agg(DISTINCT x.schema) AS schemas FROM (
     SELECT m[1] || ' ' || o.oid::pg_catalog.regoperator::text AS use, n.nspname AS schema
@@ -54,8 +58,9 @@ const USES: &str = "
     JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace
     WHERE p.oid >= 16384) AS x";
 
-/// The stored forms of an object `d` of any catalog, with what it belongs to and whose it is. A check that a table inherits and that is not valid comes with
-/// its parent's, and not with the table.
+/// Selects the stored node trees of an object `d` from any catalog, with its home object and owner.
+/// An inherited check that is not validated is skipped, because it comes with its parent's check
+/// and not with the table.
 const TREES: &str = "
     SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, pg_catalog.concat(r.ev_qual, r.ev_action)
     FROM pg_catalog.pg_rewrite AS r JOIN pg_catalog.pg_class AS c ON c.oid = r.ev_class
@@ -89,13 +94,13 @@ const TREES: &str = "
   UNION ALL SELECT 'pg_catalog.pg_proc'::pg_catalog.regclass, p.oid, p.proowner, pg_catalog.concat(p.prosqlbody, p.proargdefaults)
     FROM pg_catalog.pg_proc AS p WHERE d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass AND p.oid = d.objid";
 
-/// Stored forms that not every version has.
+/// The node trees that exist only in version 15 and later.
 const TREES_SINCE_15: &str = "
   UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, p.prqual::text
     FROM pg_catalog.pg_publication_rel AS p JOIN pg_catalog.pg_class AS c ON c.oid = p.prrelid
     WHERE d.classid = 'pg_catalog.pg_publication_rel'::pg_catalog.regclass AND p.oid = d.objid";
 
-/// The search path that role `t.owner` has in the database by its settings, the closest first.
+/// Computes the search path of role `t.owner` in the database, from its most specific setting.
 const OWNERS_PATH: &str = "
   pg_catalog.replace(COALESCE(
     (SELECT pg_catalog.substr(x.setting, 13) FROM pg_catalog.pg_db_role_setting AS s, pg_catalog.unnest(s.setconfig) AS x(setting)
@@ -107,8 +112,9 @@ const OWNERS_PATH: &str = "
      FROM pg_catalog.pg_settings WHERE name = 'search_path')),
     '\"$user\"', pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(t.owner)))";
 
-/// The statement that lists objects with such expressions. `columns` may name `d.classid`, `d.objid`, `t.home_class`, `t.home`, `t.owner`, `u.uses` and `u.schemas`;
-/// `condition` is on rows of `pg_depend`.
+/// Builds the statement that lists objects with such expressions. `columns` may name `d.classid`,
+/// `d.objid`, `t.home_class`, `t.home`, `t.owner`, `u.uses` and `u.schemas`. `condition` filters
+/// rows of `pg_depend`.
 fn statement(major: u32, columns: &str, condition: &str) -> String {
     let more = if major >= 15 { TREES_SINCE_15 } else { "" };
     format!(
@@ -121,10 +127,10 @@ fn statement(major: u32, columns: &str, condition: &str) -> String {
     )
 }
 
-/// Lists those of the database, in a session with an empty search path.
+/// Lists the database's objects with such expressions. The session's search path must be empty.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn capture(session: &Session) -> Result<Vec<Expression>, Fault> {
     let columns = format!(
         "d.classid::pg_catalog.oid, d.objid, t.home_class::pg_catalog.oid, t.home, u.uses, u.schemas, {OWNERS_PATH}"
@@ -145,10 +151,11 @@ pub async fn capture(session: &Session) -> Result<Vec<Expression>, Fault> {
     rows.iter().map(expression).collect()
 }
 
-/// What a constraint uses, in a session with an empty search path.
+/// Returns the operators and functions that a constraint uses. The session's search path must be
+/// empty.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(crate) async fn of_constraint(
     session: &Session,
     constraint: Oid,
@@ -160,10 +167,11 @@ pub(crate) async fn of_constraint(
     all_uses(session, &sql).await
 }
 
-/// What the expressions use that were made in the session's open transaction. The search path is empty afterwards.
+/// Returns the operators and functions used by the expressions that the open transaction created.
+/// Leaves the search path empty.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(crate) async fn made_now(session: &Session) -> Result<BTreeSet<String>, Fault> {
     let own = "AND xmin = pg_catalog.pg_current_xact_id()::pg_catalog.xid";
     let sql = format!(
@@ -181,7 +189,7 @@ async fn all_uses(session: &Session, sql: &str) -> Result<BTreeSet<String>, Faul
     Ok(uses)
 }
 
-/// One search path of several, and of schemas.
+/// Concatenates search paths and schemas into one search path.
 pub(crate) fn join_paths<'a>(
     paths: impl IntoIterator<Item = String>,
     schemas: impl IntoIterator<Item = &'a str>,

@@ -1,4 +1,4 @@
-//! Clients of members, made from their records.
+//! Creates clients of members from their records.
 
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, MemberLimits, MemberRecord, Secret};
@@ -7,18 +7,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::dsn::Dsn;
 use crate::member::{Limits, PostgresMember, ScratchDirs};
 
-/// Clients that are kept for the next task of the same member. The one that was not asked for longest is let go first; tasks that have it
-/// keep it.
+/// The maximum number of cached clients. The least recently used is evicted first, but tasks that
+/// hold it can still use it.
 const MAX_CLIENTS: usize = 128;
 
-/// Makes [`PostgresMember`]s. All tasks of a member share one, with its limits and what restores keep in memory.
+/// Creates [`PostgresMember`]s. All tasks of a member share one client, with its limits and the
+/// in-memory state of restores.
 #[derive(Debug)]
 pub struct PostgresFactory {
     env: Env,
     tag: String,
     scratch_dirs: Arc<ScratchDirs>,
     limits: Limits,
-    /// The one that was asked for last is the last.
+    /// The cached clients, least recently used first.
     clients: Mutex<Vec<Client>>,
 }
 
@@ -32,9 +33,10 @@ struct Client {
 }
 
 impl PostgresFactory {
-    /// A factory. Names of slots and publications begin with `holdfast_` and the `tag`, which tells clusters of Holdfast apart. Files go below
-    /// `directory`, which is this process's own and is emptied before its first use. PostgreSQL's client programs are looked for in
-    /// `tools` first.
+    /// Creates a factory. The names of slots and publications begin with `holdfast_` and `tag`,
+    /// which distinguishes Holdfast clusters. Temporary files go under `directory`, which must
+    /// belong to this process and is emptied before first use. `tools` is searched first for
+    /// PostgreSQL's client programs.
     #[must_use]
     pub fn new(
         env: Env,
@@ -56,10 +58,11 @@ impl PostgresFactory {
         }
     }
 
-    /// The client of a member, whose password was opened by the caller. Connections are made when they are needed.
+    /// Returns the client of a member. The caller supplies the decrypted password. Connections are
+    /// opened on demand.
     ///
     /// # Errors
-    /// `InvalidArgument` for an address that is no connection string, or that has a secret in it.
+    /// `InvalidArgument` if the address is not a connection string, or contains a secret.
     pub fn member(
         &self,
         record: &MemberRecord,
@@ -89,7 +92,7 @@ impl PostgresFactory {
             Arc::clone(&self.scratch_dirs),
             self.limits_of(&record.limits),
         )?;
-        // A password or a limit that was changed takes the old client's place.
+        // Replace the old client if the password or a limit has changed.
         clients.retain(|client| {
             client.name != record.name.as_str() || client.address != record.address
         });
@@ -106,7 +109,7 @@ impl PostgresFactory {
         Ok(member)
     }
 
-    /// The usual bounds, and those that a member has of its own.
+    /// Returns the default limits, overridden by the member's own.
     fn limits_of(&self, own: &MemberLimits) -> Limits {
         let usual = self.limits.clone();
         let streams = own
@@ -121,10 +124,11 @@ impl PostgresFactory {
     }
 }
 
-/// Reads a member's address, in which there must be no secret: it is in the ledger and in lists as it is.
+/// Parses a member's address. It must not contain a secret, because it appears unchanged in the
+/// ledger and in listings.
 ///
 /// # Errors
-/// `InvalidArgument`, which does not show it.
+/// `InvalidArgument`. The error does not quote the address.
 pub fn address(name: &str, text: &str) -> Result<Dsn, Fault> {
     let refused = |what: &str| {
         Fault::new(

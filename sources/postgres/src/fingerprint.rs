@@ -1,8 +1,8 @@
-//! What a table holds, as one number: count, bytes and an order-independent digest of its rows, to compare a restore with its
-//! manifest.
+//! Table fingerprints: the row count, byte count and order-independent digest that compare a
+//! restore with its manifest.
 //!
-//! Values of arrays and composite types carry the numbers of user-defined types, which differ from database to database. They are left
-//! out of the sum ([`RowForms`]).
+//! Array and composite values embed the OIDs of user-defined types, which differ between databases.
+//! The sum excludes them ([`RowForms`]).
 
 mod forms;
 mod shape;
@@ -17,11 +17,12 @@ use crate::planning::{AS_PLANNED, set_path};
 use crate::session::{Purpose, Session};
 use holdfast_types::{ErrorCode, Fault, RowSum};
 
-/// Reads the rows of a table and adds them up. The table may have another name than in the layout, and its columns another order: they are read by name,
-/// in the layout's forms.
+/// Reads a table and sums its rows. The table's name and column order may differ from the layout.
+/// Columns are read by name, in the layout's formats.
 ///
 /// # Errors
-/// `InvalidArgument` for a session that is not for data, whose texts could be converted; what the server says.
+/// `InvalidArgument` if this is not a data session, because text could be converted. Any server
+/// error.
 pub async fn fingerprint(
     session: &Session,
     layout: &Layout,

@@ -1,4 +1,5 @@
-//! The finish at the exact snapshot F: which relations are read whole, and which rows are read again by key.
+//! The fix-up under the final snapshot. It decides which relations to copy in full, and rereads
+//! incomplete rows by key.
 
 use futures::{StreamExt, TryStreamExt, pin_mut};
 use holdfast_env::Env;
@@ -20,20 +21,25 @@ use crate::planning::set_path;
 use crate::session::{STATEMENT_DEADLINE, Session, fault, is_lasting};
 use crate::tuple::{Field, Tuple};
 
-/// Keys that one statement reads.
+/// The number of keys that one statement reads.
 const BATCH_KEYS: usize = 128;
 
-/// Bytes of re-read rows that are handed to the fold at once.
+/// The size of the reread rows that are passed to the fold at once, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Whether the rows of a planned relation must be read whole under F, because its changes and its page ranges do not make them exact: it was
-/// rewritten, or has other columns or another key. `file_node_xid` is the `xmin` of its row in `pg_class` under F.
+/// Whether a planned relation must be copied in full under the final snapshot. Its page ranges and
+/// changes are not exact if it was rewritten, or its columns or key changed. `file_node_xid` is the
+/// `xmin` of its `pg_class` row in that snapshot.
 ///
-/// A TRUNCATE explains a new file node, and the changes after it are all there is. But only if its transaction was the last to change the row in
-/// `pg_class`, and what it truncated was not rewritten into other rows afterwards: `ALTER … TYPE … USING` does that and leaves no trace in the stream.
-/// Every such `ALTER` writes rows of the columns anew, so that it `is_altered`, whether they differ from the planned ones' catalog rows. `SET UNLOGGED`,
-/// which hides changes from the stream, does not; the server refuses it as long as a table is published, and one that was not throughout is read whole
-/// for that. `CLUSTER` writes the same rows.
+/// A TRUNCATE explains a new filenode, and the changes after it are then the table's whole content.
+/// This holds only if the truncating transaction was the last to change the `pg_class` row, and did
+/// not rewrite the rows afterwards.
+///
+/// `ALTER … TYPE … USING` rewrites rows and leaves no trace in the change log. But it also rewrites
+/// the columns' catalog rows, and `is_altered` reports that these differ from the planned ones.
+/// `SET UNLOGGED` hides changes from the log and leaves those rows alone. But the server rejects it
+/// for a published table, and a table that was not published throughout is copied in full anyway.
+/// `CLUSTER` writes the same rows.
 #[must_use]
 pub fn must_be_read_whole(
     planned: &Layout,
@@ -52,14 +58,15 @@ pub fn must_be_read_whole(
 /// A relation as the final snapshot shows it.
 #[derive(Debug, Clone)]
 pub struct SnapshotRelation {
-    /// Its form, names and file.
+    /// The relation's columns, names and file.
     pub layout: Arc<Layout>,
     /// The transaction that last changed its row in `pg_class`.
     pub file_node_xid: u32,
 }
 
-/// The planned relations whose page ranges and changes do not count: those that must be read whole under F, and those that are gone. `changed` are
-/// the relations whose columns are not in the form that they were planned in, be it only for a while, or of which a range was found to be something else.
+/// Returns the planned relations whose page ranges and changes must be discarded, because they were
+/// dropped or must be copied in full. `changed` lists the relations whose columns differed from the
+/// plan, even temporarily, or for which a range read found a mismatch.
 #[must_use]
 pub fn replaced(
     planned: &BTreeMap<Oid, Arc<Layout>>,
@@ -73,7 +80,7 @@ pub fn replaced(
             let is_altered = changed.contains(oid);
             must_be_read_whole(planned, &now.layout, now.file_node_xid, truncated, is_altered)
                 || folded.reshaped().contains_key(oid)
-                // Without its page ranges, only a truncation leaves nothing to be missed.
+                // Without its page ranges, a relation is only complete if it was truncated.
                 || (is_altered && truncated.is_none())
         })
     };
@@ -84,18 +91,21 @@ pub fn replaced(
         .collect()
 }
 
-/// Reads every changed row that is not whole again, in a session for data whose transaction has the snapshot F. Relations in `replaced` are read whole
-/// elsewhere, or gone: their rows leave the fold.
+/// Rereads every incomplete changed row. `session` must be a data session under the final snapshot,
+/// whose LSN is `f`. The rows of the relations in `replaced` are removed from the fold, because
+/// those relations were dropped or are copied in full elsewhere.
 ///
-/// `layouts` are those at F, for names may have moved since the plan. `fixes` is an empty sorter for the rows,
-/// [`crate::fold::KeepVersions::Last`]. `f` is the position of F.
+/// `layouts` must come from the final snapshot, because names may have changed since the plan.
+/// `fixes` is an empty sorter with [`crate::fold::KeepVersions::Last`].
 ///
-/// Relations whose rows cannot be found or read by their keys, as behind a damaged index, are given with the reason. They leave the fold too, and must be read
-/// whole.
+/// Also returns the relations whose rows cannot be found or read by key, for example because of a
+/// damaged index, each with the reason. They are removed from the fold too, and must be copied in
+/// full.
 ///
 /// # Errors
-/// [`ErrorCode::HistoryGone`] if a relation was truncated, rewritten, renamed or dropped after F, so that F no longer sees its rows: take a newer F. The fold
-/// is lost then, and its window must be read again. Otherwise what the server says.
+/// [`ErrorCode::HistoryGone`] if a relation was truncated, rewritten, renamed or dropped after the
+/// snapshot, which then no longer sees its rows. The fold is lost, so take a newer snapshot and
+/// read the window again. Otherwise, any server error.
 pub async fn fix_up(
     env: &Env,
     session: &Session,
@@ -126,7 +136,7 @@ pub async fn fix_up(
         let keys: Vec<_> = batch.into_iter().map(|entry| entry.version.key).collect();
         let is_new = read.insert(relation);
         if is_new {
-            // An error of one relation must not end the transaction.
+            // An error in one relation must not abort the transaction.
             let savepoint = match read.len() {
                 1 => "SAVEPOINT holdfast",
                 _ => "RELEASE SAVEPOINT holdfast; SAVEPOINT holdfast",
@@ -166,12 +176,13 @@ fn lost() -> Fault {
     Fault::new(ErrorCode::Internal, "a sorter is gone after an error")
 }
 
-/// Errs if the relation, which this transaction has read or locked, is not the one that its snapshot sees: `TRUNCATE` and most `ALTER TABLE` take rows
-/// away from older snapshots too, and a name may mean another relation by now. What this holds for when the lock is there holds to the
-/// end of the transaction, and did when the lock was granted.
+/// Checks that a relation that this transaction has read or locked is still the one in its
+/// snapshot. `TRUNCATE` and most forms of `ALTER TABLE` also remove rows from older snapshots, and
+/// the name may now refer to another relation. While the lock is held, the result is valid from the
+/// time it was granted to the end of the transaction.
 ///
 /// # Errors
-/// [`ErrorCode::HistoryGone`] if it is so; otherwise what the server says.
+/// [`ErrorCode::HistoryGone`] if the relation differs, or a server error.
 pub async fn check_file_node(session: &Session, layout: &Layout) -> Result<(), Fault> {
     let query = format!(
         "SELECT relfilenode = pg_catalog.pg_relation_filenode(oid) FROM pg_catalog.pg_class WHERE oid = {}",
@@ -185,7 +196,8 @@ pub async fn check_file_node(session: &Session, layout: &Layout) -> Result<(), F
     Err(moved(layout))
 }
 
-/// Locks a relation against what takes rows away from a snapshot, sees that nothing did, and lets the session query it.
+/// Locks a relation against operations that remove rows from a snapshot, checks that none has
+/// occurred, and sets the search path for querying it.
 async fn lock(session: &Session, layout: &Layout) -> Result<(), Fault> {
     let name = session.spelling().qualified(&layout.schema, &layout.name);
     let locked = session
@@ -212,7 +224,7 @@ fn moved(layout: &Layout) -> Fault {
     .hint("the finish is repeated under a newer snapshot")
 }
 
-/// The next rows to read again, all of one relation.
+/// Returns the next batch of rows to reread, all from one relation.
 async fn next_batch(
     env: &Env,
     mut rows: FoldedRows,
@@ -232,7 +244,7 @@ async fn next_batch(
     .await
 }
 
-/// The statement that reads a number of keys of a relation.
+/// A prepared statement that reads a fixed number of keys from a relation.
 struct KeyQuery {
     relation: Oid,
     keys: usize,
@@ -245,7 +257,7 @@ impl KeyQuery {
     }
 }
 
-/// Reads the rows with these keys, each of which must be there.
+/// Rereads the rows with these keys. All of them must exist.
 async fn reread(
     env: &Env,
     session: &Session,
@@ -268,7 +280,7 @@ async fn reread(
         if let Some(row) = row {
             let row = values(&row, layout)?;
             let key = Key::of(&row, &layout.key)?;
-            // A row with an equal key of other bytes is another version's business.
+            // A row whose key is equal but has different bytes belongs to another version.
             if wanted.remove(&key) {
                 bytes += row.bytes().len();
                 batch.push((key, row));
@@ -299,7 +311,8 @@ async fn reread(
 }
 
 fn store(fixes: &mut Sorter, relation: Oid, rows: Vec<(Key, Tuple)>, f: Lsn) -> Result<(), Fault> {
-    // After every commit before F, and before every one from F on: a later fold may go on from here.
+    // This sorts after every commit before the final snapshot and before all others, so a later
+    // fold can resume from here.
     let position = ChangePosition {
         commit: Lsn(f.0.saturating_sub(1)),
         ordinal: u64::MAX,
@@ -327,8 +340,8 @@ async fn prepare(session: &Session, layout: &Layout, keys: usize) -> Result<KeyQ
     })
 }
 
-/// `SELECT … FROM (VALUES ($1::type, …), …) JOIN ONLY table ON …`, with the operators of the key's own index: the search path is empty, and
-/// a type may have another idea of `=`.
+/// Builds `SELECT … FROM (VALUES ($1::type, …), …) JOIN ONLY table ON …`. It uses the operators of
+/// the key's index, because the search path is empty and a type may define its own `=`.
 fn statement(layout: &Layout, operators: &[String], keys: usize, spelling: Spelling) -> String {
     let mut sql = String::from("SELECT ");
     for (index, column) in layout.columns.iter().enumerate() {
@@ -367,7 +380,8 @@ fn statement(layout: &Layout, operators: &[String], keys: usize, spelling: Spell
     sql
 }
 
-/// The equality operators of the primary key's index, in key order: `OPERATOR(pg_catalog.=)`.
+/// Returns the equality operators of the primary key's index in key order, such as
+/// `OPERATOR(pg_catalog.=)`.
 async fn key_operators(session: &Session, layout: &Layout) -> Result<Vec<String>, Fault> {
     let query = format!(
         "SELECT pg_catalog.quote_ident(n.nspname) || '.' || o.oprname \
@@ -394,7 +408,7 @@ async fn key_operators(session: &Session, layout: &Layout) -> Result<Vec<String>
     .hint("the finish is repeated under a newer snapshot"))
 }
 
-/// A row of an answer in the form that it is kept in.
+/// Converts a result row to its stored form.
 fn values(row: &tokio_postgres::Row, layout: &Layout) -> Result<Tuple, Fault> {
     let mut fields = Vec::with_capacity(layout.columns.len());
     for index in 0..layout.columns.len() {
@@ -404,7 +418,7 @@ fn values(row: &tokio_postgres::Row, layout: &Layout) -> Result<Tuple, Fault> {
     Tuple::build(fields.into_iter())
 }
 
-/// A value as the server sent it, of whatever type.
+/// A value of any type, as the server sent it.
 struct RawValue<'a>(&'a [u8]);
 
 impl<'a> FromSql<'a> for RawValue<'a> {
@@ -417,11 +431,11 @@ impl<'a> FromSql<'a> for RawValue<'a> {
     }
 }
 
-/// A value in the binary form of its type, whatever that is.
+/// A value of any type, in its binary format.
 struct BinaryValue<'a>(&'a [u8]);
 
 impl std::fmt::Debug for BinaryValue<'_> {
-    /// Keys are row data and never reach a log.
+    /// Omits the bytes, because keys are row data and must never reach a log.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Part({} bytes)", self.0.len())
     }

@@ -1,9 +1,12 @@
 //! Folds changes by key, in bounded memory.
 //!
-//! Changes go into a sorted table in memory; when that is full it is written to a file, a *run*, and runs are merged. Two things can be
-//! kept: the last version of each row, for a full backup and for a folded incremental, or every version, for history. The result is one sorted run:
-//! [`NetChanges`], which takes the re-read rows ([`NetChanges::overlay`]) and answers whether a key was touched ([`ChangedKeys`]), or [`History`], which
-//! gives the state at any commit in it.
+//! Changes go into a sorted table in memory. When it is full, it is written to a file, called a
+//! *run*, and the runs are merged. A fold keeps either the last version of each row, for a full
+//! backup or a folded incremental, or every version, for history.
+//!
+//! The result is one sorted run. [`NetChanges`] accepts the reread rows ([`NetChanges::overlay`])
+//! and reports whether a key changed ([`ChangedKeys`]). [`History`] provides the state at any
+//! commit in its window.
 
 mod as_of;
 mod changed_keys;
@@ -30,10 +33,10 @@ use crate::changes::{ChangePosition, ChangeStream, Event};
 use crate::layout::Oid;
 use truncations::Truncations;
 
-/// Bytes of keys and values that are handed to the fold at once: one hop to another thread carries this much.
+/// The size of the keys and values that are passed to the fold's thread in one batch, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Events that are handed to the fold at once.
+/// The maximum number of events in one batch.
 const BATCH_EVENTS: usize = 8192;
 
 /// Which versions of a row are kept.
@@ -45,7 +48,7 @@ pub enum KeepVersions {
     All,
 }
 
-/// Folds changes by key. Its files are removed with it.
+/// Folds changes by key. Dropping it removes its files.
 #[derive(Debug)]
 pub struct Fold {
     keep: KeepVersions,
@@ -55,8 +58,9 @@ pub struct Fold {
 }
 
 impl Fold {
-    /// A fold with nothing in it. Runs go into `directory`, which must exist and be its own; `memory` bounds the bytes of keys and values held at
-    /// once (see [`DEFAULT_MEMORY`]), beyond which one more row may be held.
+    /// Creates an empty fold. Runs go into `directory`, which must exist and belong to this fold.
+    /// `memory` limits the bytes of keys and values in memory (see [`DEFAULT_MEMORY`]), and may be
+    /// exceeded by one row.
     #[must_use]
     pub fn new(keep: KeepVersions, disk: Arc<dyn Disk>, directory: &str, memory: usize) -> Self {
         Self {
@@ -67,10 +71,12 @@ impl Fold {
         }
     }
 
-    /// Takes an event. The same event may come twice, as when a window is read again. Blocking: it may write a run.
+    /// Adds an event. Duplicates are harmless, so a window can be read again. This blocks if it
+    /// writes a run.
     ///
     /// # Errors
-    /// A full or failing disk; [`holdfast_types::ErrorCode::Unsupported`] for more than [`MAX_TRUNCATIONS`].
+    /// The disk is full or fails. [`holdfast_types::ErrorCode::Unsupported`] after more than
+    /// [`MAX_TRUNCATIONS`] truncations.
     pub fn push(&mut self, event: Event) -> Result<(), Fault> {
         match event {
             Event::Begin(_) | Event::Commit(_) => {}
@@ -98,7 +104,8 @@ impl Fold {
                 }
                 let op = match change.new {
                     None => Op::Delete,
-                    // Where unchanged values come from is only of use to history; a folded layer reads them again.
+                    // Only history needs the origin of unchanged values. A folded layer rereads
+                    // them.
                     Some(row) if self.keep == KeepVersions::All && !row.is_whole() => Op::Put {
                         row,
                         origin: change.old_key,
@@ -111,10 +118,11 @@ impl Fold {
         Ok(())
     }
 
-    /// Takes all events of a stream, writing runs off the event loop.
+    /// Adds all events of a stream, writing runs off the event loop.
     ///
     /// # Errors
-    /// Those of the stream and of [`Self::push`]. The fold is gone then: make a new one, or resume from what was folded before.
+    /// Any error from the stream or from [`Self::push`]. The fold is then lost, so create a new one
+    /// or resume from an earlier result.
     pub async fn take(mut self, env: &Env, stream: &mut ChangeStream) -> Result<Self, Fault> {
         let mut batch = Vec::new();
         let mut bytes = 0;
@@ -143,18 +151,20 @@ impl Fold {
         }
     }
 
-    /// Takes an entry of a layer that was written before. Layers may come in any order. Blocking: it may write a run.
+    /// Adds an entry from an existing layer. Layers may come in any order. This blocks if it writes
+    /// a run.
     ///
     /// # Errors
-    /// A full or failing disk.
+    /// The disk is full or fails.
     pub fn put(&mut self, entry: Entry) -> Result<(), Fault> {
         self.sorter.push(entry.version, entry.op)
     }
 
-    /// Ends a fold of last versions. Blocking.
+    /// Finishes a fold of last versions. Blocking.
     ///
     /// # Errors
-    /// A full or failing disk; [`holdfast_types::ErrorCode::Internal`] if this fold keeps every version.
+    /// The disk is full or fails. [`holdfast_types::ErrorCode::Internal`] if this fold keeps every
+    /// version.
     pub fn finish(self) -> Result<NetChanges, Fault> {
         if self.keep != KeepVersions::Last {
             return Err(wrong_kind());
@@ -167,10 +177,11 @@ impl Fold {
         Ok(NetChanges::new(run, last, self.reshaped))
     }
 
-    /// Ends a fold of every version. Blocking.
+    /// Finishes a fold of every version. Blocking.
     ///
     /// # Errors
-    /// A full or failing disk; [`holdfast_types::ErrorCode::Internal`] if this fold keeps last versions only.
+    /// The disk is full or fails. [`holdfast_types::ErrorCode::Internal`] if this fold keeps only
+    /// last versions.
     pub fn finish_history(self) -> Result<History, Fault> {
         if self.keep != KeepVersions::All {
             return Err(wrong_kind());
@@ -179,10 +190,10 @@ impl Fold {
         Ok(History::new(run, self.truncations, self.reshaped))
     }
 
-    /// Goes on from what was folded before: changes from later windows follow.
+    /// Resumes from an earlier result, to add the changes of later windows.
     ///
     /// # Errors
-    /// A failing disk.
+    /// The disk fails.
     pub fn resume(folded: NetChanges, directory: &str, memory: usize) -> Result<Self, Fault> {
         let (run, truncated, reshaped) = folded.into_parts();
         let mut sorter = Sorter::new(KeepVersions::Last, run.disk(), directory, memory);

@@ -1,4 +1,5 @@
-//! What belongs to a server rather than to a database: roles, memberships, tablespaces, and the settings of databases.
+//! Globals: the objects that belong to a server and not to a database. They are roles, memberships,
+//! tablespaces and database settings.
 
 mod capture;
 mod database;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// A role.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
-    /// Its name.
+    /// The role's name.
     pub name: String,
     /// `SUPERUSER`.
     pub superuser: bool,
@@ -28,20 +29,20 @@ pub struct Role {
     pub replication: bool,
     /// `BYPASSRLS`.
     pub bypass_rls: bool,
-    /// The most connections, −1 for no limit.
+    /// The maximum number of connections, or −1 for no limit.
     pub connection_limit: i32,
-    /// The hash of its password, where the role that took the backup may read it.
+    /// The password hash, if the backup's role could read it.
     pub password: Option<String>,
-    /// Until when the password is good.
+    /// The password's expiry time.
     pub valid_until: Option<String>,
-    /// Its comment.
+    /// The role's comment.
     pub comment: Option<String>,
-    /// Its settings in every database.
+    /// The role's settings for all databases.
     pub settings: Vec<Setting>,
 }
 
 impl std::fmt::Debug for Role {
-    /// Password hashes never reach a log.
+    /// Omits the password hash, which must never reach a log.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Role")
             .field("name", &self.name)
@@ -53,52 +54,54 @@ impl std::fmt::Debug for Role {
 /// A role's membership in another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
-    /// The role that is a group.
+    /// The group role.
     pub group: String,
-    /// The role in it.
+    /// The member role.
     pub member: String,
-    /// Whether it may let others in.
+    /// Whether the member may grant the group to others.
     pub admin: bool,
-    /// Whether it has the group's rights without asking; always as the role says before version 16.
+    /// Whether the member inherits the group's privileges. `None` before version 16, where the
+    /// role's attribute decides.
     pub inherit: Option<bool>,
-    /// Whether it may become the group; always before version 16.
+    /// Whether the member may `SET ROLE` to the group. `None` before version 16, where it always
+    /// may.
     pub set: Option<bool>,
 }
 
 /// A tablespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tablespace {
-    /// Its name.
+    /// The tablespace's name.
     pub name: String,
-    /// Its owner.
+    /// The tablespace's owner.
     pub owner: String,
-    /// Its directory on the server.
+    /// The tablespace's directory on the server.
     pub location: String,
-    /// Its options, as `name=value`.
+    /// The tablespace's options, as `name=value`.
     pub options: Vec<Setting>,
-    /// Who may use it.
+    /// The privileges on the tablespace.
     pub grants: Option<Vec<Grant>>,
-    /// Its comment.
+    /// The tablespace's comment.
     pub comment: Option<String>,
 }
 
-/// What belongs to a server, without what PostgreSQL itself makes.
+/// A server's global objects, excluding PostgreSQL's built-in ones.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Globals {
-    /// Roles, by name.
+    /// The roles, sorted by name.
     pub roles: Vec<Role>,
-    /// Memberships, by group and member.
+    /// The memberships, sorted by group and member.
     pub memberships: Vec<Membership>,
-    /// Tablespaces, by name.
+    /// The tablespaces, sorted by name.
     pub tablespaces: Vec<Tablespace>,
     /// Whether passwords could be read.
     pub passwords: bool,
 }
 
-/// A statement that makes one global object.
+/// A statement that creates one global object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GlobalStatement {
-    /// What it makes, for messages. Never with a password.
+    /// A description of the object, for messages. It never contains a password.
     pub name: String,
     /// The statement.
     pub sql: String,

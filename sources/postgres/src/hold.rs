@@ -1,15 +1,18 @@
-//! A hold keeps a database's changes from being discarded: a publication of the keyed relations, and a logical slot that decodes it.
+//! Holds. A hold retains a database's changes. It consists of a publication of the keyed relations
+//! and a logical slot that decodes it.
 //!
 //! # Invariants
-//! * The publication names its relations one by one and exists before the slot: a slot cannot decode what was not published then, and relations
-//!   that nobody asked for are never published, for publishing breaks updates of relations without identity.
-//! * A hold is ready when every transaction whose commit record lies before the slot's consistent point is visible to new
-//!   snapshots.
-//! * The slot is moved on by [`advance`] alone.
+//! * The publication exists before the slot, because a slot cannot decode changes that were not
+//!   published when they were made.
+//! * The publication lists its relations individually and contains only requested ones, because
+//!   publishing a relation without a replica identity breaks its updates.
+//! * A hold is ready when every transaction that committed before the slot's consistent point is
+//!   visible to new snapshots.
+//! * Only [`advance`] moves the slot.
 //!
 //! # Crash consistency
-//! [`place()`] that is cut leaves at most a publication and a slot under the hold's names; [`release`] removes them, at any time and any number
-//! of times.
+//! An interrupted [`place()`] leaves at most a publication and a slot under the hold's names.
+//! [`release`] removes them. It is idempotent and safe at any time.
 
 mod blockers;
 mod place;
@@ -38,15 +41,17 @@ pub struct HoldNames {
     pub publication: String,
 }
 
-/// What all our slots and publications begin with, so that what was left behind can be told from what others use.
+/// The prefix of all Holdfast slots and publications. It distinguishes leftovers from the objects
+/// of other applications.
 pub const PREFIX: &str = "holdfast_";
 
 impl HoldNames {
-    /// Names for a hold of one database. The tag names the hold and must be of lower-case letters, digits and `_`, and short; slots
-    /// belong to databases and share one name space, so the database's object id goes into theirs.
+    /// Builds the names of a hold on one database. `tag` identifies the hold. It must be short and
+    /// consist of lower-case letters, digits and `_`. Slot names are unique across the server, so
+    /// they include the database's OID.
     ///
     /// # Errors
-    /// `InvalidArgument` for any other tag.
+    /// `InvalidArgument` if the tag is invalid.
     pub fn new(tag: &str, database: crate::layout::Oid) -> Result<Self, Fault> {
         const LONGEST_TAG: usize = 40;
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';

@@ -1,13 +1,15 @@
-//! Names and texts inside SQL. Statements that take no parameters (COPY, DDL, the replication protocol) are built with these and nothing else.
+//! Quotes identifiers and literals for SQL. Statements that take no parameters (COPY, DDL, the
+//! replication protocol) must be built only with these functions.
 
 use std::borrow::Cow;
 
-/// The encoding of a session, as far as it decides how names are spelt.
+/// How names are spelt, which depends on the session's encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Spelling {
-    /// Statements are sent as UTF-8, or the server takes bytes as they are: names stand as they are.
+    /// Names are sent unchanged, because the encoding is UTF-8 or the server accepts any bytes.
     Direct,
-    /// Statements are read in another encoding: what is not ASCII is escaped (`U&"d\0101"`), which the server turns into its own.
+    /// Non-ASCII characters are escaped (`U&"d\0101"`), and the server converts them to its own
+    /// encoding.
     Escaped,
 }
 
@@ -21,7 +23,7 @@ impl Spelling {
         }
     }
 
-    /// A name in double quotes.
+    /// Quotes an identifier.
     #[must_use]
     pub fn identifier(self, name: &str) -> String {
         if self == Self::Direct || name.is_ascii() {
@@ -41,26 +43,27 @@ impl Spelling {
         quoted
     }
 
-    /// A schema and a name in it.
+    /// Quotes a schema-qualified name.
     #[must_use]
     pub fn qualified(self, schema: &str, name: &str) -> String {
         format!("{}.{}", self.identifier(schema), self.identifier(name))
     }
 }
 
-/// A name in double quotes, always: no list of reserved words is needed, and no version's list is wrong.
+/// Quotes an identifier. It always adds quotes, so it needs no version-specific list of reserved
+/// words.
 #[must_use]
 pub fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// A schema and a name in it.
+/// Quotes a schema-qualified name.
 #[must_use]
 pub fn qualified(schema: &str, name: &str) -> String {
     Spelling::Direct.qualified(schema, name)
 }
 
-/// A text in single quotes, right whatever `standard_conforming_strings` says.
+/// Quotes a string literal, correctly for any value of `standard_conforming_strings`.
 #[must_use]
 pub fn literal(text: &str) -> String {
     let quotes = text.replace('\'', "''");
@@ -71,14 +74,14 @@ pub fn literal(text: &str) -> String {
     }
 }
 
-/// A value for `pgoutput`'s list of publication names and the like: names in double quotes, separated by commas.
+/// Builds a comma-separated list of quoted names, for example for `pgoutput`'s publication names.
 #[must_use]
 pub fn identifier_list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let quoted: Vec<String> = names.into_iter().map(quote).collect();
     quoted.join(",")
 }
 
-/// A name that fits in PostgreSQL's 63 bytes, cut at a character.
+/// Truncates a name to PostgreSQL's limit of 63 bytes, at a character boundary.
 #[must_use]
 pub fn cut(name: &str) -> Cow<'_, str> {
     const LONGEST: usize = 63;

@@ -1,8 +1,9 @@
-//! Keys of rows: opaque, compared byte by byte.
+//! Row keys, which are opaque and compared byte by byte.
 //!
-//! That two keys which PostgreSQL holds for equal may have different bytes (`1.0` and `1.00`, texts under a nondeterministic collation) does no
-//! harm: PostgreSQL itself decides by the bytes whether an update changed the key, and a deletion names the bytes of the row that it
-//! deletes. So every row version is met under exactly the bytes that it was written with.
+//! Two keys that PostgreSQL considers equal may have different bytes, such as `1.0` and `1.00`, or
+//! text under a nondeterministic collation. This is harmless. PostgreSQL itself compares bytes to
+//! decide whether an update changed the key, and a deletion logs the bytes of the deleted row.
+//! Every row version is therefore found under exactly the bytes that it was written with.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_types::{ErrorCode, Fault};
@@ -10,33 +11,33 @@ use std::fmt;
 
 use crate::tuple::{Field, Tuple, fields_of, take};
 
-/// The key of a row: for each key column in key order its length (u32 BE) and its bytes.
+/// The key of a row. Each key column is encoded in key order as its length (u32 BE) and its bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(Bytes);
 
 impl fmt::Debug for Key {
-    /// Keys are row data and never reach a log.
+    /// Omits the bytes, because keys are row data and must never reach a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({} bytes)", self.0.len())
     }
 }
 
 impl Key {
-    /// The key of a row; `columns` are the key columns in key order, as indexes into the row's columns. The bytes are copied, so that a
-    /// kept key does not hold the row.
+    /// Extracts the key of a row. `columns` are the indexes of the key columns, in key order. The
+    /// bytes are copied, so the key does not keep the row in memory.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if a key column is missing, null or left unchanged.
+    /// [`ErrorCode::Corrupted`] if a key column is missing, null or marked as unchanged.
     pub fn of(row: &Tuple, columns: &[usize]) -> Result<Self, Fault> {
         let mut bytes = Vec::new();
         key_into(row.bytes(), columns, &mut bytes)?;
         Ok(Self(bytes.into()))
     }
 
-    /// The key with these parts, in key order.
+    /// Builds a key from its parts, in key order.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if there is no part, or one is missing.
+    /// [`ErrorCode::Corrupted`] if there are no parts, or one is missing.
     pub fn join(parts: &[Option<&[u8]>]) -> Result<Self, Fault> {
         if parts.is_empty() {
             return Err(missing());
@@ -51,10 +52,10 @@ impl Key {
         Ok(Self(bytes.freeze()))
     }
 
-    /// Takes bytes for a key of `columns` columns.
+    /// Parses a key of `columns` columns.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if they are none.
+    /// [`ErrorCode::Corrupted`] if the bytes are not such a key.
     pub fn parse(bytes: Bytes, columns: usize) -> Result<Self, Fault> {
         let key = Self(bytes);
         let length: usize = key.parts().map(|part| part.len() + 4).sum();
@@ -65,12 +66,13 @@ impl Key {
         }
     }
 
-    /// A key that was written by [`Self::bytes`] to a file of this process, guarded by the caller.
+    /// Wraps bytes from [`Self::bytes`] that this process wrote to a file. The caller is
+    /// responsible for their validity.
     pub(crate) fn from_own(bytes: Bytes) -> Self {
         Self(bytes)
     }
 
-    /// The bytes that are kept.
+    /// Returns the encoded key.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.0
@@ -88,7 +90,7 @@ impl Key {
     }
 }
 
-/// Puts the bytes of the key of a checked tuple in the place of what is in `key`.
+/// Replaces the contents of `key` with the key of a validated tuple.
 ///
 /// # Errors
 /// As [`Key::of`].
@@ -98,7 +100,7 @@ pub(crate) fn key_into(row: &[u8], columns: &[usize], key: &mut Vec<u8>) -> Resu
         return Err(missing());
     }
     for column in columns {
-        // Key columns are few, and most often the first ones.
+        // A linear scan is cheap, because key columns are few and usually come first.
         let Some(Field::Value(part)) = fields_of(row).nth(*column) else {
             return Err(missing());
         };

@@ -1,4 +1,5 @@
-//! Large objects. They are in no change stream, so every full and every incremental reads them whole, under the exact snapshot.
+//! Large objects. They are not in the change log, so every backup copies them in full under the
+//! final snapshot.
 
 use crate::globals::Grant;
 use crate::identifier::{literal, quote};
@@ -12,41 +13,41 @@ use holdfast_types::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Pages of large objects that go into one block of the server.
+/// The number of large object pages per server block.
 const PAGES_PER_BLOCK: u64 = 4;
 
-/// Bytes written by one statement at most.
+/// The maximum number of bytes that one statement writes.
 const MOST_WRITE: usize = 256 * 1024;
 
-/// Bytes of a chunk where pages cannot be read directly.
+/// The chunk size in bytes, if pages cannot be read directly.
 const CHUNK: i32 = 256 * 1024;
 
-/// A large object without its bytes.
+/// The metadata of a large object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LargeObject {
-    /// Its number, which rows refer to it by.
+    /// The OID by which rows refer to the object.
     pub oid: Oid,
-    /// Its owner.
+    /// The object's owner.
     pub owner: String,
-    /// Rights, where they are not the default ones.
+    /// The privileges, if they are not the default.
     pub grants: Option<Vec<Grant>>,
-    /// Its comment.
+    /// The object's comment.
     pub comment: Option<String>,
 }
 
-/// Bytes of a large object at an offset. What no chunk covers is a hole, which reads as zeros.
+/// A chunk of a large object's data. A range that no chunk covers is a hole, which reads as zeros.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LargeObjectChunk {
     /// The large object.
     pub oid: Oid,
-    /// Where the bytes begin in it.
+    /// The chunk's byte offset in the object.
     pub offset: u64,
     /// The bytes.
     pub bytes: Bytes,
 }
 
 impl fmt::Debug for LargeObjectChunk {
-    /// Contents never reach a log.
+    /// Omits the contents, which must never reach a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -58,10 +59,10 @@ impl fmt::Debug for LargeObjectChunk {
     }
 }
 
-/// Lists all large objects with `after` < number, at most `limit`, by number.
+/// Lists up to `limit` large objects with an OID above `after`, sorted by OID.
 ///
 /// # Errors
-/// What the server says.
+/// A query fails.
 pub async fn list(session: &Session, after: Oid, limit: u32) -> Result<Vec<LargeObject>, Fault> {
     let sql = format!(
         "SELECT oid, pg_get_userbyid(lomowner), lomacl IS NOT NULL, obj_description(oid, 'pg_largeobject') \
@@ -101,10 +102,11 @@ async fn rights(session: &Session, oid: Oid) -> Result<Vec<Grant>, Fault> {
         .collect())
 }
 
-/// Whether the role may read the pages of all large objects in one go; otherwise each is read through its own rights.
+/// Whether the role may read the pages of all large objects directly. Otherwise each object is read
+/// through its own privileges.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn can_read_pages(session: &Session) -> Result<bool, Fault> {
     let rows = ask(
         session,
@@ -115,11 +117,11 @@ pub async fn can_read_pages(session: &Session) -> Result<bool, Fault> {
     Ok(rows.first().is_some_and(|row| row.flag(0)))
 }
 
-/// Reads all bytes of the large objects from `first` to `last` (inclusive), in order of number and offset, in the client's present
-/// transaction. Memory is bounded by one page. Needs [`can_read_pages`].
+/// Streams the large objects from `first` to `last` inclusive, sorted by OID and offset, in the
+/// session's current transaction. Holds one page in memory. Requires [`can_read_pages`].
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn read_pages(
     session: &Session,
     first: Oid,
@@ -150,15 +152,15 @@ pub async fn read_pages(
     }))
 }
 
-/// Where a page begins in its large object, on a server with blocks of that many bytes.
+/// Returns a page's byte offset in its large object, given the server's block size.
 fn offset(page: i32, block: u64) -> u64 {
     u64::try_from(page).unwrap_or_default() * (block / PAGES_PER_BLOCK)
 }
 
-/// Reads one large object through its own rights. Memory is bounded by one chunk.
+/// Streams one large object, using its own privileges. Holds one chunk in memory.
 ///
 /// # Errors
-/// What the server says.
+/// A query fails.
 pub fn read_object(
     session: &Session,
     oid: Oid,
@@ -194,11 +196,13 @@ pub fn read_object(
     })
 }
 
-/// Makes large objects with owner, rights and comment, and writes their bytes, which come in order of number and offset: all in one
-/// transaction with the mark `part`. Doing it again changes nothing.
+/// Creates large objects with their owners, privileges and comments, and writes `chunks`, which
+/// must be sorted by OID and offset. One transaction does all this and records the mark `part`, so
+/// the call is idempotent.
 ///
 /// # Errors
-/// `AlreadyExists` if one of them was made by somebody else; what the server says, or `chunks` gives.
+/// `AlreadyExists` if one of the objects was created externally. Any error from the server or from
+/// `chunks`.
 pub async fn restore(
     session: &Session,
     marks: &Marks,
@@ -225,7 +229,7 @@ pub async fn restore(
     written
 }
 
-/// Makes large objects, empty, with owner, rights and comment.
+/// Creates empty large objects with their owners, privileges and comments.
 async fn create(
     session: &Session,
     objects: &[LargeObject],
@@ -256,7 +260,7 @@ async fn create(
     Ok(())
 }
 
-/// Writes bytes of large objects that were made before; adjoining ones are written together.
+/// Writes chunks to existing large objects, combining adjacent ones.
 async fn write(
     session: &Session,
     chunks: impl Stream<Item = Result<LargeObjectChunk, Fault>> + Send,

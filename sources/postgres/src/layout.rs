@@ -1,15 +1,18 @@
-//! What the modules of this crate agree on: positions in the write-ahead log, and the layout of a relation's rows.
+//! The types that this crate's modules share: WAL positions and the layout of a relation's rows.
 //!
-//! A row is `key` and `value`. The key is, for each key column in key order, its length (u32 BE) and the bytes of its
-//! type's send function; keys are compared byte by byte and never ordered. The value is the tuple as in `COPY … BINARY`: the number
-//! of columns (i16 BE), then for each column of [`Layout::columns`] its length (i32 BE, −1 for null) and its bytes. All text is in
-//! the encoding of the database, never converted. Generated columns are in neither.
+//! A row has a `key` and a `value`. For each key column in key order, the key has its length (u32
+//! BE) and the bytes of its type's send function. Keys are compared byte by byte, never by their
+//! type's ordering.
+//!
+//! The value is the tuple as in `COPY … BINARY`: the number of columns (i16 BE), then the length
+//! (i32 BE, −1 for null) and bytes of each column in [`Layout::columns`]. All text stays in the
+//! database's encoding. Generated columns are in neither the key nor the value.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// A position in a server's write-ahead log, in bytes since its beginning. Prints as PostgreSQL does: `16/B374D848`.
+/// A byte position in a server's write-ahead log. It prints as in PostgreSQL: `16/B374D848`.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -17,16 +20,16 @@ use std::str::FromStr;
 pub struct Lsn(pub u64);
 
 impl Lsn {
-    /// Before everything; PostgreSQL's "invalid" position.
+    /// The position before all others. PostgreSQL calls it "invalid".
     pub const ZERO: Self = Self(0);
 
-    /// Bytes of log from `earlier` to here; zero if it is not earlier.
+    /// Returns the bytes of WAL since `earlier`, or zero if that is not earlier.
     #[must_use]
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The position `bytes` further on.
+    /// Returns the position `bytes` later.
     #[must_use]
     pub const fn plus(self, bytes: u64) -> Self {
         Self(self.0.saturating_add(bytes))
@@ -39,7 +42,7 @@ impl fmt::Display for Lsn {
     }
 }
 
-/// The text is not a position in a write-ahead log.
+/// The error for text that is not a valid LSN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ParseLsnError;
 
@@ -56,7 +59,7 @@ impl FromStr for Lsn {
 
     fn from_str(text: &str) -> Result<Self, ParseLsnError> {
         let half = |digits: &str| {
-            // `from_str_radix` takes a sign, PostgreSQL does not.
+            // `from_str_radix` accepts a sign, but PostgreSQL does not.
             let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
             plain
                 .then(|| u32::from_str_radix(digits, 16).ok())
@@ -81,8 +84,9 @@ impl fmt::Display for Oid {
     }
 }
 
-/// The number of the file that holds a relation's rows. A rewrite (`VACUUM FULL`, `TRUNCATE`, most `ALTER … TYPE`) gives a new
-/// one. Zero where there is no file (partitioned parents, views, foreign tables).
+/// The number of the file that holds a relation's rows. A rewrite (`VACUUM FULL`, `TRUNCATE`, most
+/// `ALTER … TYPE`) assigns a new one. It is zero for relations without a file: partitioned parents,
+/// views and foreign tables.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -98,55 +102,57 @@ impl fmt::Display for FileNode {
 /// A column whose values are stored (not dropped, not generated).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
-    /// Its number in the relation; stays for good, dropped columns leave gaps.
+    /// The column's number in the relation. It never changes, so dropped columns leave gaps.
     pub attnum: i16,
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type.
+    /// The OID of the column's type.
     pub type_oid: Oid,
-    /// The type's modifier (length, precision), −1 without.
+    /// The type modifier (length, precision), or −1 if there is none.
     pub typmod: i32,
-    /// The type with its modifier, as PostgreSQL spells it with an empty search path: `character varying(20)`, `app.mood`.
+    /// The type with its modifier, as PostgreSQL spells it with an empty search path: `character
+    /// varying(20)`, `app.mood`.
     pub type_name: String,
-    /// The collation with its schema, quoted, where it is not the type's default.
+    /// The quoted, schema-qualified collation, if it is not the type's default.
     pub collation: Option<String>,
     /// Whether the column is declared `NOT NULL`.
     pub not_null: bool,
-    /// Whether values are copied and kept in text form (`column::text`): the type has no binary form, or its binary form holds
-    /// numbers of catalog rows that mean nothing elsewhere (`regclass` and its like).
+    /// Whether values are copied and stored as text (`column::text`). This applies if the type has
+    /// no binary format, or if that format contains OIDs that are meaningless elsewhere, as with
+    /// `regclass`.
     pub as_text: bool,
 }
 
-/// Why the rows of a relation are copied whole under the exact snapshot F.
+/// The reason that a relation is copied in full under the final snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WholeReason {
     /// No primary key.
     NoKey,
-    /// The primary key is deferrable: keys may be double for a while.
+    /// The primary key is deferrable, so keys may be duplicated temporarily.
     DeferrableKey,
     /// `REPLICA IDENTITY FULL`: changes carry no key of their own.
     IdentityFull,
-    /// `REPLICA IDENTITY USING INDEX`: changes carry another key.
+    /// `REPLICA IDENTITY USING INDEX`: changes carry a different key.
     IdentityIndex,
     /// `REPLICA IDENTITY NOTHING`: changes carry no key.
     IdentityNothing,
-    /// Unlogged: there are no changes in the log.
+    /// The table is unlogged, so its changes are not in the WAL.
     Unlogged,
-    /// A configuration table of an extension: only some of its rows are the user's.
+    /// An extension's configuration table. Only some of its rows are user data.
     ExtensionConfiguration,
-    /// A column's type makes changes come in another form than the copy (`regclass` and its like), or not at all (an array of a type
-    /// without binary form).
+    /// A column's changes arrive in a different format than its copy, as with `regclass`, or not at
+    /// all, as with an array of a type without a binary format.
     ColumnForm,
-    /// The role may read the relation but not publish it: it is not its owner.
+    /// The role may read the relation, but cannot publish it because it is not the owner.
     NotOwner,
-    /// The table's storage is not the built-in heap, so that it has no page ranges.
+    /// The table does not use the built-in heap, so it has no page ranges.
     AccessMethod,
-    /// The member is backed up in snapshot mode: nothing is published.
+    /// The member is backed up in snapshot mode, which publishes nothing.
     SnapshotMode,
 }
 
-/// Why only the definition of a relation is kept.
+/// The reason that only a relation's definition is backed up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DefinitionReason {
@@ -154,28 +160,29 @@ pub enum DefinitionReason {
     Partitioned,
     /// Foreign: the rows are on another server.
     Foreign,
-    /// A materialized view: filled again after the restore.
+    /// A materialised view, which is refreshed after the restore.
     MaterializedView,
-    /// Made by an extension, which makes it again.
+    /// An extension created the relation, and recreates it.
     ExtensionMember,
-    /// Unlogged, on a standby: its rows are on the primary alone.
+    /// An unlogged table on a standby. Only the primary has its rows.
     UnloggedOnStandby,
 }
 
-/// What is done with the rows of a relation.
+/// How a relation's rows are backed up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "how", content = "why", rename_all = "snake_case")]
 pub enum Handling {
-    /// Page ranges at different snapshots, made exact by the change stream. The relation is published.
+    /// Read in page ranges under different snapshots, and made exact by the change log. The
+    /// relation is published.
     Keyed,
-    /// Copied whole under the exact snapshot F. The relation is not published.
+    /// Copied in full under the final snapshot. The relation is not published.
     Whole(WholeReason),
-    /// No rows are kept, the definition is.
+    /// Only the definition is backed up.
     Definition(DefinitionReason),
 }
 
 impl Handling {
-    /// Whether rows of the relation are in a backup.
+    /// Whether a backup contains the relation's rows.
     #[must_use]
     pub const fn has_rows(self) -> bool {
         !matches!(self, Self::Definition(_))
@@ -214,31 +221,32 @@ impl fmt::Display for Handling {
     }
 }
 
-/// A relation at one moment, and the form that its rows have in a backup.
+/// A relation at one moment, and the format of its rows in a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
-    /// Its identity in its database; names may move, this does not.
+    /// The relation's OID, which survives renames.
     pub oid: Oid,
     /// The schema's name.
     pub schema: String,
-    /// Its name in the schema.
+    /// The relation's name within the schema.
     pub name: String,
-    /// The file that holds its rows.
+    /// The file that holds the rows.
     pub file_node: FileNode,
-    /// The columns of its rows, by attnum.
+    /// The stored columns, sorted by attnum.
     pub columns: Vec<Column>,
-    /// The key columns in key order, as indexes into `columns`. Empty where there is no usable key.
+    /// The key columns in key order, as indexes into `columns`. Empty if there is no usable key.
     pub key: Vec<usize>,
-    /// Names of generated columns (stored or virtual), which are computed again on load.
+    /// The names of the generated columns, stored or virtual. They are recomputed on load.
     pub generated: Vec<String>,
-    /// Which rows are the user's, as a condition in SQL: for configuration tables of extensions.
+    /// For an extension's configuration table, the SQL condition that selects the user's rows.
     pub filter: Option<String>,
-    /// What is done with its rows.
+    /// How the rows are backed up.
     pub handling: Handling,
 }
 
 impl Layout {
-    /// Whether the relation belongs into the publication: its changes make its page ranges exact.
+    /// Whether the relation belongs in the publication, because its changes make its page ranges
+    /// exact.
     #[must_use]
     pub fn is_published(&self) -> bool {
         self.handling == Handling::Keyed
@@ -255,8 +263,8 @@ impl Layout {
         format!("{}.{}", self.schema, self.name)
     }
 
-    /// Whether rows of `other` have the same form and the same key: the same columns by attnum, with equal types and forms.
-    /// Names may differ.
+    /// Whether `other` has the same key, and the same columns by attnum, type and format. Names may
+    /// differ.
     #[must_use]
     pub fn same_form(&self, other: &Self) -> bool {
         let form = |column: &Column| {

@@ -1,7 +1,8 @@
-//! PostgreSQL as a source: exact backups over ordinary connections, with no access to the server's files.
+//! The PostgreSQL source. It takes exact backups over ordinary connections, without access to the
+//! server's files.
 //!
-//! No snapshot is held for long. Page ranges are read at different snapshots, and the changes since the hold was placed make them exact
-//! (fuzzy base, exact finish).
+//! No snapshot is held for long. Page ranges are read under different snapshots, and the changes
+//! since the hold was placed make them exact (fuzzy base, exact finish).
 
 #![warn(missing_debug_implementations)]
 

@@ -1,30 +1,30 @@
-//! How many locks a server can hold at once.
+//! The capacity of a server's lock table.
 
 use holdfast_types::{ErrorCode, Fault};
 
 use crate::session::{Session, sql_state};
 use crate::text_row::ask;
 
-/// The server's code for memory that is used up: its table of locks, as a rule.
+/// The SQLSTATE for exhausted memory, which usually means the lock table.
 const OUT_OF_MEMORY: &str = "53200";
 
-/// The setting, which messages name in every language.
+/// The setting's name, which appears in error messages in every language.
 const SETTING: &str = "max_locks_per_transaction";
 
-/// The number of locks that the server's settings guarantee. How much there is beyond it is not
-/// known; twice as much never is.
+/// The number of locks that the server's settings guarantee. The actual capacity is unknown, but
+/// always less than twice this.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LockCapacity {
-    /// Locks of all transactions together: one may have them all.
+    /// The total for all transactions. A single transaction may use all of it.
     pub(crate) locks: i64,
     transactions: i64,
 }
 
 impl LockCapacity {
-    /// Asks the server.
+    /// Reads the capacity from the server's settings.
     ///
     /// # Errors
-    /// What the server says.
+    /// The query fails.
     pub(crate) async fn read(session: &Session) -> Result<Self, Fault> {
         const SETTINGS: &str = "SELECT pg_catalog.current_setting('max_locks_per_transaction')::int8,
             (SELECT pg_catalog.sum(pg_catalog.current_setting(name)::int8)::int8 FROM pg_catalog.unnest(ARRAY['max_connections',
@@ -38,14 +38,16 @@ impl LockCapacity {
         })
     }
 
-    /// What makes room for so many, and some for others.
+    /// Returns the statement that raises the capacity to `locks`, plus a margin for other sessions.
     pub(crate) fn mend(&self, locks: i64) -> String {
         let needed = (locks / self.transactions.max(1)).saturating_mul(5) / 4 + 1;
         format!("ALTER SYSTEM SET {SETTING} = {needed}; -- and restart the server")
     }
 
-    /// The error of a server that had no room for the locks of so many tables, with what makes it. A table may have more than one lock, and others have some
-    /// too: what there is was not enough. Whether it will be when the others are done is a matter of how many tables there are.
+    /// Adds a remedy to the error of a server that could not lock `tables` tables. A table may need
+    /// several locks and other sessions hold some too, so the remedy always raises the current
+    /// capacity. The number of tables decides whether a retry can succeed once the other sessions
+    /// finish.
     fn too_small(&self, fault: Fault, tables: usize) -> Fault {
         let own = i64::try_from(tables).unwrap_or(i64::MAX);
         let locks = own.max(self.locks).saturating_mul(2);
@@ -61,13 +63,15 @@ impl LockCapacity {
     }
 }
 
-/// Whether the server had no room for a lock. The other memory of that code is what one process takes for itself.
+/// Whether the lock table was full. The same SQLSTATE also covers a backend that ran out of its own
+/// memory.
 fn is_of_locks(fault: &Fault) -> bool {
     let is_of_memory = sql_state(fault) == Some(OUT_OF_MEMORY);
     is_of_memory && !fault.message.contains("out of memory") || fault.message.contains(SETTING)
 }
 
-/// An error as it is; with what makes room, if the server had none for the locks of so many tables.
+/// Adds a remedy to `fault` if the server could not lock `tables` tables. Returns other errors
+/// unchanged.
 pub(crate) async fn explain(session: &Session, fault: Fault, tables: usize) -> Fault {
     if !is_of_locks(&fault) {
         return fault;
@@ -103,7 +107,7 @@ mod tests {
         ] {
             assert_eq!(is_of_locks(&fault(message)), expected, "{message}");
         }
-        // 64 for each of 100 transactions, as the settings are at first.
+        // The default settings: 64 locks for each of 100 transactions.
         let room = LockCapacity {
             locks: 6400,
             transactions: 100,

@@ -1,14 +1,16 @@
-//! A PostgreSQL server as a member of a source: backups of its databases, and restores.
+//! A PostgreSQL server as a member of a source: backups and restores of its databases.
 //!
 //! # Invariants
-//! * A definition that [`begin`](holdfast_source::LoggedSource::begin) gives, and the catalogs, are all that later steps know: they run on
-//!   any worker.
-//! * A relation whose changes or page ranges may not be all there are is read whole under F. What shows it: its file, its columns, the numbers of
-//!   the transactions that wrote their catalog rows, and its row in the publication.
+//! * Later steps can run on any worker. They rely only on the definitions that
+//!   [`begin`](holdfast_source::LoggedSource::begin) returns, and on the catalog files.
+//! * A relation whose changes or page ranges may be incomplete is copied in full under the final
+//!   snapshot. This is detected from its file, its columns, the ids of the transactions that wrote
+//!   their catalog rows, and its row in the publication.
 //!
 //! # Crash consistency
-//! A slot that is found under the hold's name is gone on with; nothing but [`release`](holdfast_source::LoggedSource::release) drops one that
-//! can be used. Files are in the working directory, which whoever runs the process empties at its start.
+//! An existing slot with the hold's name is reused. Only
+//! [`release`](holdfast_source::LoggedSource::release) drops a usable slot. Files go into the
+//! working directory, which is emptied when the process starts.
 
 mod begin;
 mod budget;
@@ -59,33 +61,36 @@ use restore::Restorer;
 pub use scratch_dirs::ScratchDirs;
 use throttle::MemberThrottle;
 
-/// The longest tag: names of slots have room for it and the numbers of hold and database.
+/// The maximum length of a tag. A slot name must also fit the hold's id and the database's OID.
 const LONGEST_TAG: usize = 16;
 
-/// Streams of parts when nothing else is said: more than a server's disk has use for on most machines.
+/// The default number of streams. It is enough to saturate the disks of most servers.
 const STREAMS: usize = 8;
 
-/// The most bytes of a small relation. A lease, a transaction and an object of its own would cost more than reading it.
+/// The maximum size of a small relation, in bytes. Its own lease, transaction and object would cost
+/// more than reading it.
 const SMALL_RELATION: u64 = 1 << 20;
 
-/// Bounds of what a member's client takes.
+/// The resource limits of a member's client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// How long a hold, or the end of a backup, waits for transactions that write.
+    /// The maximum time that a hold, or the end of a backup, waits for writing transactions.
     pub hold_deadline: Duration,
-    /// Bytes of changes that a fold holds in memory, beyond which it writes files.
+    /// The bytes of changes that a fold holds in memory before it spills to files.
     pub fold_memory: usize,
-    /// A directory with `pg_dump` and `pg_restore`, before those of `PATH`.
+    /// A directory to search for `pg_dump` and `pg_restore` before `PATH`.
     pub tools: Option<String>,
-    /// Parts of relations that are sent at once: a session each, and one more that is ready or at the end of a part. The settling of databases takes up to twelve more.
+    /// The number of parts that are transferred at once. Each uses a session, and one more session
+    /// is either ready or finishing a part. Settling databases uses up to twelve more.
     pub streams: usize,
-    /// Bytes of rows a second, all streams together; `None` for as many as there are. What is read under a snapshot, at the end, counts too.
+    /// The rate limit for rows across all streams, in bytes per second, or `None` for no limit. It
+    /// includes reads under the final snapshot.
     pub bytes_per_second: Option<u64>,
-    /// The most bytes of a relation, values stored out of line included, that is copied whole at the end of a backup together with others, and
-    /// shares an object with them. Zero: none is.
+    /// The maximum size of a small relation in bytes, including TOAST data. Small relations are
+    /// copied in full at the end of a backup, and share objects. Zero disables this.
     pub small_relation: u64,
-    /// Bytes of log that a hold may keep on the server's disk before it is given up. `None`: nine tenths of `max_slot_wal_keep_size`, or
-    /// [`DEFAULT_BUDGET`] where the server sets no limit.
+    /// The bytes of WAL that a hold may retain on the server before it is dropped. `None` means
+    /// nine tenths of `max_slot_wal_keep_size`, or [`DEFAULT_BUDGET`] if the server sets no limit.
     pub wal_budget: Option<u64>,
 }
 
@@ -103,7 +108,8 @@ impl Default for Limits {
     }
 }
 
-/// A client of one PostgreSQL server. Connections are made as they are needed. Copies share its bounds and what it keeps.
+/// A client of one PostgreSQL server. It connects on demand. Clones share its limits and cached
+/// state.
 #[derive(Debug, Clone)]
 pub struct PostgresMember {
     env: Env,
@@ -115,18 +121,19 @@ pub struct PostgresMember {
     looks: Arc<SlotChecks>,
     idle: Arc<IdleSessions>,
     unplaced: Arc<UnplacedHolds>,
-    /// The `pg_dump` that was found, and the server's major version that it was looked for.
+    /// The cached `pg_dump`, with the server major version that it was found for.
     tool: Arc<Mutex<Option<(u32, DumpTool)>>>,
     restorer: Arc<Restorer>,
 }
 
 impl PostgresMember {
-    /// A client. The database of `dsn` is where the server is asked for its databases. Names of slots and publications begin with `holdfast_` and
-    /// the `tag`, which tells clusters of Holdfast apart. What does not fit into memory goes to files in `directory`, which is this client's
-    /// own, and is emptied before its first use.
+    /// Creates a client. It lists the server's databases through the database in `dsn`. The names
+    /// of slots and publications begin with `holdfast_` and `tag`, which distinguishes Holdfast
+    /// clusters. Data that does not fit in memory spills to `directory`, which must belong to this
+    /// client and is emptied before first use.
     ///
     /// # Errors
-    /// `InvalidArgument` for a tag that is not of 1 to 16 lower-case letters, digits and underscores.
+    /// `InvalidArgument` unless the tag has 1 to 16 lower-case letters, digits and underscores.
     pub fn new(
         env: Env,
         dsn: Dsn,
@@ -138,10 +145,10 @@ impl PostgresMember {
         Self::with_scratch_dirs(env, dsn, tag, scratch_dirs, limits)
     }
 
-    /// As [`PostgresMember::new`], with files in scratch directories that several clients share.
+    /// Like [`PostgresMember::new`], with scratch directories that several clients share.
     ///
     /// # Errors
-    /// As there.
+    /// The same as `new`.
     pub fn with_scratch_dirs(
         env: Env,
         dsn: Dsn,
@@ -175,7 +182,7 @@ impl PostgresMember {
         })
     }
 
-    /// Whether another client is a copy of this one.
+    /// Whether `other` is a clone of this client.
     #[cfg(test)]
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.restorer, &other.restorer)
@@ -186,13 +193,13 @@ impl PostgresMember {
         HoldNames::new(&format!("{}_{hold}", self.tag), database)
     }
 
-    /// A session for catalogs and commands in a database.
+    /// Opens a control session in a database, for catalog queries and commands.
     async fn control(&self, database: &str) -> Result<Session, Fault> {
         let dsn = self.dsn.with_database(database);
         Session::connect(&self.env, &dsn, Purpose::Control).await
     }
 
-    /// The pg_dump on this worker that reads the schemas of a server of this major version.
+    /// Finds a pg_dump on this worker that supports a server of this major version.
     async fn dump_tool(&self, major: u32) -> Result<DumpTool, Fault> {
         let known = || self.tool.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((of, tool)) = &*known()
@@ -205,7 +212,8 @@ impl PostgresMember {
         Ok(tool)
     }
 
-    /// The pg_dump that reads such a schema without this: many names take a newer one than the server does.
+    /// Finds a pg_dump that supports the exclusions in `without`. A long list needs a newer version
+    /// than the server itself does.
     async fn dump_tool_for(&self, major: u32, without: &DumpExclusions) -> Result<DumpTool, Fault> {
         let tool = self.dump_tool(major).await?;
         let oldest = without.oldest_tool();
@@ -222,19 +230,20 @@ impl PostgresMember {
         })
     }
 
-    /// The pg_dump for a server, after it was seen to reach it: schemas are read last, when all rows have been.
+    /// Finds a pg_dump and checks that it can connect. The schema is only dumped after all rows,
+    /// which would be late to find out.
     async fn tried_dump_tool(&self, major: u32) -> Result<DumpTool, Fault> {
         let tool = self.dump_tool(major).await?;
         schema::try_connection(&tool, &self.dsn).await?;
         Ok(tool)
     }
 
-    /// A session for rows and changes in a database.
+    /// Returns a data session in a database, for rows and changes.
     async fn data(&self, database: &str) -> Result<Session, Fault> {
         self.pooled(database, Purpose::Data).await
     }
 
-    /// A session in a database: one that was given back, or a new one.
+    /// Returns an idle session in a database, or opens a new one.
     async fn pooled(&self, database: &str, purpose: Purpose) -> Result<Session, Fault> {
         match self.idle.take(database, purpose) {
             Some(session) => Ok(session),
@@ -246,11 +255,11 @@ impl PostgresMember {
     }
 }
 
-/// Databases in which to look for the others.
+/// The fallback databases from which to list the others.
 const FALLBACK_DATABASES: [&str; 2] = ["postgres", "template1"];
 
-/// A session in the database of the address or, if that was dropped since or never was there, in one that almost every server has: all
-/// databases are seen from each.
+/// Opens a session in the address's database. If that does not exist, falls back to one that almost
+/// every server has. Any database can list all the others.
 async fn any_database(member: &PostgresMember) -> Result<Session, Fault> {
     let mut outcome = Session::connect(&member.env, &member.dsn, Purpose::Control).await;
     for other in FALLBACK_DATABASES
@@ -261,7 +270,7 @@ async fn any_database(member: &PostgresMember) -> Result<Session, Fault> {
             Err(fault) if fault.code == ErrorCode::NotFound => {}
             _ => break,
         }
-        // The first error says what is wrong with the address.
+        // Keep the first error, which describes the problem with the address.
         if let Ok(session) = member.control(other).await {
             outcome = Ok(session);
         }

@@ -1,14 +1,18 @@
-//! Reading a relation: page ranges of keyed ones, each at a snapshot of its own, and whole ones under a given snapshot.
+//! Reads relations: keyed ones in page ranges, each under its own snapshot, and others in full
+//! under a given snapshot.
 //!
 //! # Invariants
-//! * Bounds are computed once and kept with the plan; the last range is open, for the relation may grow.
-//! * A read sees its relation as it was planned: under a lock that keeps rewrites and changes of columns out, it compares object id, file
-//!   node (as the snapshot shows it, and as it is now) and columns before the first row. Anything else is [`OpenOutcome::Changed`], never
-//!   rows: a `TRUNCATE` or a rewrite makes an older snapshot see the relation empty, without an error.
+//! * Bounds are computed once and stored in the plan. The last range is open-ended, because the
+//!   relation may grow.
+//! * A read sees its relation as planned. Before the first row, it takes a lock that blocks
+//!   rewrites and column changes. It then compares the OID, the columns and the filenode, both in
+//!   the snapshot and at present. Any difference yields [`OpenOutcome::Changed`] and no rows,
+//!   because after a `TRUNCATE` or a rewrite an older snapshot silently sees an empty relation.
 //!
 //! # Concurrency
-//! Ranges are read in any order, by any session, before or after a crash. A read holds a snapshot and an `ACCESS SHARE` lock until
-//! [`PartRead::finish`]; dropped before, it stops the statement and closes the session.
+//! Any session can read ranges in any order, before or after a crash. A read holds a snapshot and
+//! an `ACCESS SHARE` lock until [`PartRead::finish`]. If it is dropped earlier, it cancels the
+//! statement and closes the session.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::StreamExt;
@@ -25,15 +29,16 @@ use crate::planning::{AS_PLANNED, HAS_EXPRESSIONS, widen_path};
 use crate::session::{CopyOut, Session, name_holders};
 use crate::tuple::take;
 
-/// Bytes of a part: how much a lost worker does again, and how long a snapshot is held. 1 to 256 MiB cost the server the same.
+/// The size of a part in bytes. It bounds the work that is repeated after losing a worker, and how
+/// long a snapshot is held. Any size from 1 to 256 MiB costs the server the same.
 pub const PART_BYTES: u64 = 64 << 20;
 
-/// Pages of a relation's heap, half open; the last range of a relation has no end.
+/// A half-open range of a relation's heap pages. A relation's last range has no end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PageRange {
     /// The first page.
     pub start: u32,
-    /// The page after the last one; `None` takes in what the relation grows by.
+    /// The page after the last one. `None` also covers pages that are added later.
     pub end: Option<u32>,
 }
 
@@ -54,13 +59,13 @@ impl PageRange {
     }
 }
 
-/// Cuts a relation into ranges of about [`PART_BYTES`], values stored out of line included.
+/// Splits a relation into ranges of about [`PART_BYTES`], including TOAST data.
 ///
 /// `page_bytes` is the server's `block_size`.
 #[must_use]
 pub fn plan(heap_bytes: u64, total_bytes: u64, page_bytes: u64) -> Vec<PageRange> {
     let pages = heap_bytes / page_bytes.max(1);
-    // A page stands for its share of what is stored out of line.
+    // Each page is weighted with its share of the TOAST data.
     let page_weight = (total_bytes.max(heap_bytes) / pages.max(1)).max(1);
     let step = (PART_BYTES / page_weight).max(1);
     let mut ranges = Vec::new();
@@ -85,57 +90,62 @@ pub fn plan(heap_bytes: u64, total_bytes: u64, page_bytes: u64) -> Vec<PageRange
 /// The result of opening a read.
 #[derive(Debug)]
 pub enum OpenOutcome {
-    /// The rows come.
+    /// The read has started.
     Reading(Box<PartRead>),
-    /// The relation is not what it was planned as; the session is as good as before.
+    /// The relation differs from the plan. The session is still usable.
     Changed(Box<Session>, LayoutChange),
 }
 
-/// In which way a relation differs from its plan.
+/// The way in which a relation differs from its plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LayoutChange {
-    /// It is gone, or another relation has its name.
+    /// The relation was dropped, or another relation has its name.
     Gone,
-    /// Its rows are in another file: it was rewritten or truncated.
+    /// The relation has a new file, because it was rewritten or truncated.
     Rewritten,
-    /// Its columns differ.
+    /// The columns differ.
     Columns,
 }
 
-/// The rows of a range as `COPY … BINARY` sends them: [`PartRead::next`] until `None`, then [`PartRead::finish`].
+/// The rows of a range in `COPY … BINARY` format. Call [`PartRead::next`] until it returns `None`,
+/// then [`PartRead::finish`].
 #[derive(Debug)]
 pub struct PartRead {
-    // Before the session, so that it is dropped first.
+    // Declared before the session, so that it is dropped first.
     stream: CopyOut,
     session: Session,
-    /// The end of the log after the snapshot of a transaction of its own was taken: all that it sees lies before.
+    /// If the read has its own transaction, the end of the WAL just after its snapshot was taken.
+    /// Everything visible precedes it.
     log_end: Option<Lsn>,
 }
 
 impl PartRead {
-    /// The next chunk.
+    /// Returns the next chunk.
     ///
     /// # Errors
-    /// What the server says; the read is then over, and nothing of it counts.
+    /// A server error. It ends the read and invalidates all its rows.
     pub async fn next(&mut self) -> Option<Result<Bytes, Fault>> {
         self.stream.next().await
     }
 
-    /// Ends the read, after the last chunk, and gives the session back for the next one. The rows of a range in a transaction of its own count when this
-    /// has succeeded: it waits until what they came from is flushed. A transaction with `synchronous_commit = off` is visible before that,
-    /// and a crash of the server would undo it and leave no trace in the change stream. Of a snapshot that was given somebody else has
-    /// seen to that.
+    /// Ends the read after the last chunk, and returns the session for reuse.
+    ///
+    /// If the range has its own transaction, this waits until the WAL for everything it saw is
+    /// flushed, and its rows are only valid afterwards. With `synchronous_commit = off`, a commit
+    /// is visible before it is flushed, and a server crash would undo it without a trace in the
+    /// change log. For an imported snapshot, the snapshot's owner waits for the flush.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub async fn finish(self: Box<Self>) -> Result<Session, Fault> {
         let Self {
             mut stream,
             session,
             log_end,
         } = *self;
-        // The caller has seen the end, or does not care for the rest; a stream at its end gives it again.
+        // The caller has reached the end or does not need the rest. A finished stream keeps
+        // returning `None`.
         if let Some(chunk) = stream.next().await {
             chunk?;
         }
@@ -148,10 +158,11 @@ impl PartRead {
     }
 }
 
-/// Opens a range of a keyed relation in a transaction of its own. The session must be for data and outside a transaction.
+/// Opens a range of a keyed relation in its own transaction. `session` must be a data session
+/// outside a transaction.
 ///
 /// # Errors
-/// What the server says; `Unavailable` if the relation stays locked. The session is closed then.
+/// A server error, or `Unavailable` if the relation stays locked. An error closes the session.
 pub async fn open_range(
     session: Session,
     layout: &Layout,
@@ -162,7 +173,8 @@ pub async fn open_range(
     open(session, layout, Some(range), true).await
 }
 
-/// Opens a relation as a whole under the transaction that the session is in, which has its snapshot already.
+/// Opens a whole relation in the session's current transaction, which must already have its
+/// snapshot.
 ///
 /// # Errors
 /// As [`open_range`].
@@ -170,7 +182,7 @@ pub async fn open_whole(session: Session, layout: &Layout) -> Result<OpenOutcome
     open(session, layout, None, false).await
 }
 
-/// Opens a range under the transaction that the session is in: snapshot mode's way of cutting a relation.
+/// Opens a range in the session's current transaction. Snapshot mode uses this to split a relation.
 ///
 /// # Errors
 /// As [`open_range`].
@@ -190,11 +202,13 @@ async fn open(
 ) -> Result<OpenOutcome, Fault> {
     let context = |fault: Fault| fault.context(layout.display_name());
     let table = session.spelling().qualified(&layout.schema, &layout.name);
-    // The lock comes before the transaction's snapshot: what is committed when it is granted is seen.
+    // Lock before the transaction takes its snapshot, so that it sees everything committed until
+    // the lock was granted.
     let locked = match lock(&session, &table).await {
         Ok(locked) => locked,
         Err(fault) => {
-            // The transaction is over, and the session with it: it can still tell who was in the way.
+            // The transaction has failed and the session will be closed, but it can still identify
+            // the lock holders.
             session.execute("ROLLBACK").await?;
             let fault = name_holders(&session, &[layout.oid.0], fault).await;
             return Err(context(fault));
@@ -229,9 +243,9 @@ async fn open(
     })))
 }
 
-/// Takes the lock; `false` if there is no such relation.
+/// Locks a table. Returns `false` if it does not exist.
 async fn lock(session: &Session, table: &str) -> Result<bool, Fault> {
-    // A missing relation must not end a transaction that is the caller's.
+    // A missing relation must not abort the caller's transaction.
     let sql = format!(
         "SAVEPOINT holdfast; LOCK TABLE ONLY {table} IN ACCESS SHARE MODE; RELEASE SAVEPOINT holdfast"
     );
@@ -245,17 +259,17 @@ async fn lock(session: &Session, table: &str) -> Result<bool, Fault> {
     }
 }
 
-/// What a relation is now, compared with its plan.
+/// A relation's current state, compared with its plan.
 enum RelationState {
     AsPlanned {
-        /// Whether the planner takes functions of its indexes apart.
+        /// Whether the planner may inline functions from the relation's indexes.
         has_expressions: bool,
     },
     Changed(LayoutChange),
 }
 
-/// Compares the relation with its plan. Columns are read from the catalogs as they are now (the lock holds them), for it is now's columns that
-/// `COPY` uses, whatever the snapshot shows.
+/// Compares the relation with its plan. It reads the current columns, which the lock protects,
+/// because `COPY` uses those regardless of the snapshot.
 async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fault> {
     let sql = format!(
         "SELECT count(*), coalesce(min(c.relfilenode), 0),
@@ -272,8 +286,9 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
         return Ok(RelationState::Changed(LayoutChange::Rewritten));
     }
     let has_expressions = row.get(3);
-    // As bytes: a parameter that is text would be read in the session's encoding.
-    // The name was locked as it is now, and a snapshot may be older: the lock on this very relation proves that the name still means it.
+    // The name was locked in its current meaning, but the snapshot may be older. A lock on this OID
+    // proves that the name still refers to it. The name is not passed as a text parameter, because
+    // that would be read in the session's encoding.
     if !holds_lock(session, layout).await? {
         return Ok(RelationState::Changed(LayoutChange::Gone));
     }
@@ -296,7 +311,8 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
     })
 }
 
-/// Whether this session's transaction has the relation locked for reading, so that nobody renames, truncates, rewrites or drops it.
+/// Whether this session's transaction holds a read lock on the relation, which prevents renaming,
+/// truncating, rewriting and dropping it.
 pub(crate) async fn holds_lock(session: &Session, layout: &Layout) -> Result<bool, Fault> {
     let row = session
         .query_one(
@@ -308,14 +324,15 @@ pub(crate) async fn holds_lock(session: &Session, layout: &Layout) -> Result<boo
     Ok(row.get(0))
 }
 
-/// The statement that reads a range, or the whole relation. What needs no query is read without one, which costs the server less and never depends on the
-/// relation's indexes.
+/// Builds the statement that reads a range or the whole relation. It avoids a query where possible,
+/// which is cheaper for the server and independent of the relation's indexes.
 #[must_use]
 pub fn copy_statement(layout: &Layout, range: Option<PageRange>, spelling: Spelling) -> String {
     statement(layout, range, spelling, true)
 }
 
-/// As [`copy_statement`]. One that is not planned under a wide search path does without the condition that empties it, which every row would have to pass.
+/// Like [`copy_statement`]. Unless `is_wide` is set, it omits the condition that resets the search
+/// path, which would be evaluated for every row.
 fn statement(
     layout: &Layout,
     range: Option<PageRange>,
@@ -330,7 +347,7 @@ fn statement(
     }
     let table = spelling.qualified(&layout.schema, &layout.name);
     let columns = select_list(layout, spelling);
-    // Configuration tables of extensions bring their condition with its WHERE.
+    // The filter of an extension's configuration table includes its own WHERE.
     let rows = match (range, &layout.filter) {
         (Some(range), _) if is_wide => format!("WHERE {AS_PLANNED} AND {}", range.condition()),
         (Some(range), _) => format!("WHERE {}", range.condition()),
@@ -341,7 +358,7 @@ fn statement(
     format!("COPY (SELECT {columns} FROM ONLY {table} {rows}) TO STDOUT (FORMAT binary)")
 }
 
-/// The columns of a layout as `COPY (SELECT …)` lists them, text forms cast.
+/// Builds the select list for `COPY (SELECT …)`, with casts for text columns.
 #[must_use]
 pub fn select_list(layout: &Layout, spelling: Spelling) -> String {
     let columns: Vec<String> = layout
@@ -358,8 +375,9 @@ pub fn select_list(layout: &Layout, spelling: Spelling) -> String {
     columns.join(", ")
 }
 
-/// The statement that reads several relations whole. Each row is the relation's place in the list and its columns as one composite value
-/// ([`composite_row`]): relations with other columns stand in one answer. None of them has expressions that the planner would take apart.
+/// Builds one statement that reads several relations in full. Each row has the relation's index and
+/// its columns as one composite value ([`composite_row`]), so the relations may have different
+/// columns. None of them may have expressions that the planner would inline.
 #[must_use]
 pub(crate) fn copy_together(layouts: &[Arc<Layout>], spelling: Spelling) -> String {
     let relations = layouts.iter().enumerate().map(|(place, layout)| {
@@ -375,7 +393,8 @@ pub(crate) fn copy_together(layouts: &[Arc<Layout>], spelling: Spelling) -> Stri
     )
 }
 
-/// The statement that reads a relation without a query, so that nothing is planned; `None` if it takes one.
+/// Builds a plain `COPY` statement, which is not planned. Returns `None` if the relation needs a
+/// query.
 pub(crate) fn copy_unplanned(layout: &Layout, spelling: Spelling) -> Option<String> {
     let has_texts = layout.columns.iter().any(|column| column.as_text);
     if has_texts || layout.filter.is_some() || layout.columns.is_empty() {
@@ -392,9 +411,10 @@ pub(crate) fn copy_unplanned(layout: &Layout, spelling: Spelling) -> Option<Stri
     Some(format!("COPY {table} ({names}) TO STDOUT (FORMAT binary)"))
 }
 
-/// Adds the columns of a composite value to `rows`, as a row of `COPY`. `None` if they are not those of the layout: their types are told.
+/// Appends the fields of a composite value to `rows` as a `COPY` row. Returns `None` if their
+/// number or embedded types do not match the layout.
 pub(crate) fn composite_row(value: &[u8], layout: &Layout, rows: &mut BytesMut) -> Option<()> {
-    /// The type of what is cast to text.
+    /// The OID of `text`, the type of the cast columns.
     const TEXT: u32 = 25;
     let mut rest = value;
     let count = u32::from_be_bytes(take::<4>(&mut rest)?);

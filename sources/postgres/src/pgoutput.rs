@@ -1,6 +1,7 @@
 //! The messages of PostgreSQL's `pgoutput` plugin, protocol version 1.
 //!
-//! Version 1 sends a transaction when it commits, whole and in the order of commit records, without what rolled-back savepoints did.
+//! Version 1 sends each transaction in full when it commits, in the order of commit records.
+//! Changes from rolled-back savepoints are omitted.
 
 mod decode;
 
@@ -16,108 +17,109 @@ use crate::layout::{Lsn, Oid};
 pub enum Message {
     /// A transaction begins.
     Begin {
-        /// Where its commit record is.
+        /// The LSN of the commit record.
         commit: Lsn,
-        /// When it was committed, in microseconds since 2000-01-01T00:00:00Z by the server's clock.
+        /// The commit time by the server's clock, in microseconds since 2000-01-01T00:00:00Z.
         time: i64,
-        /// Its id (that of the top-level transaction), 32 bits of it.
+        /// The low 32 bits of the top-level transaction's id.
         xid: u32,
     },
     /// A transaction ends.
     Commit {
-        /// Where its commit record is.
+        /// The LSN of the commit record.
         commit: Lsn,
-        /// Where its commit record ends.
+        /// The LSN at which the commit record ends.
         end: Lsn,
-        /// When it was committed, as in `Begin`.
+        /// The commit time, as in `Begin`.
         time: i64,
     },
-    /// The transaction was replayed from elsewhere.
+    /// The transaction was replayed from a replication origin.
     Origin {
-        /// Its commit record there.
+        /// The LSN of the commit record at the origin.
         commit: Lsn,
-        /// What the origin is called here.
+        /// The origin's name on this server.
         name: Bytes,
     },
-    /// What a relation looks like; comes before its first change, and again after a change of its form.
+    /// A relation's description. It precedes the relation's first change, and is sent again after
+    /// its definition changes.
     Relation(Relation),
-    /// What a type that is not built in is called.
+    /// The name of a type that is not built in.
     Type {
-        /// The type.
+        /// The type's OID.
         oid: Oid,
-        /// Its schema.
+        /// The type's schema.
         schema: Bytes,
-        /// Its name.
+        /// The type's name.
         name: Bytes,
     },
     /// A row was inserted.
     Insert {
-        /// Into which relation.
+        /// The affected relation.
         relation: Oid,
         /// The row.
         new: Vec<Cell>,
     },
     /// A row was updated.
     Update {
-        /// In which relation.
+        /// The affected relation.
         relation: Oid,
-        /// Its old key if that changed, or the old row with `REPLICA IDENTITY FULL`.
+        /// The old key if it changed, or the old row with `REPLICA IDENTITY FULL`.
         old: Option<OldRow>,
         /// The new row.
         new: Vec<Cell>,
     },
     /// A row was deleted.
     Delete {
-        /// From which relation.
+        /// The affected relation.
         relation: Oid,
-        /// Its key, or the row with `REPLICA IDENTITY FULL`.
+        /// The row's key, or the whole row with `REPLICA IDENTITY FULL`.
         old: OldRow,
     },
-    /// Relations were emptied.
+    /// Relations were truncated.
     Truncate {
-        /// Which ones.
+        /// The truncated relations.
         relations: Vec<Oid>,
-        /// Whether `CASCADE` was said.
+        /// Whether `CASCADE` was specified.
         cascade: bool,
-        /// Whether `RESTART IDENTITY` was said.
+        /// Whether `RESTART IDENTITY` was specified.
         restart_identity: bool,
     },
-    /// What a program wrote into the log by `pg_logical_emit_message`.
+    /// A message that a program wrote to the log with `pg_logical_emit_message`.
     Logical {
-        /// Whether it belongs to the transaction.
+        /// Whether the message is part of its transaction.
         transactional: bool,
-        /// Where it is.
+        /// The message's LSN.
         lsn: Lsn,
-        /// What kind of message it is.
+        /// The prefix that identifies the kind of message.
         prefix: Bytes,
-        /// What it says.
+        /// The message's content.
         content: Bytes,
     },
 }
 
-/// What a relation looks like: its columns by attnum, without dropped and generated ones.
+/// A relation's description. Its columns are sorted by attnum, without dropped and generated ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relation {
-    /// The relation.
+    /// The relation's OID.
     pub oid: Oid,
-    /// Its schema, in the encoding of the database; empty for `pg_catalog`.
+    /// The schema's name, in the database's encoding. Empty for `pg_catalog`.
     pub schema: Bytes,
-    /// Its name, in the encoding of the database.
+    /// The relation's name, in the database's encoding.
     pub name: Bytes,
-    /// Its replica identity: `d`efault, `n`othing, `f`ull, `i`ndex.
+    /// The replica identity: `d`efault, `n`othing, `f`ull or `i`ndex.
     pub identity: u8,
-    /// Its columns.
+    /// The columns.
     pub columns: Vec<Column>,
 }
 
 /// A column of a relation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
-    /// Whether it is part of the replica identity.
+    /// Whether the column is part of the replica identity.
     pub is_key: bool,
-    /// Its name, in the encoding of the database.
+    /// The column's name, in the database's encoding.
     pub name: Bytes,
-    /// Its type.
+    /// The OID of the column's type.
     pub type_oid: Oid,
     /// The type's modifier.
     pub typmod: i32,
@@ -126,9 +128,9 @@ pub struct Column {
 /// The old key, or the whole old row, of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OldRow {
-    /// The columns of its key; all others are null.
+    /// The key columns. All others are null.
     Key(Vec<Cell>),
-    /// All of it.
+    /// The whole row.
     Row(Vec<Cell>),
 }
 
@@ -147,7 +149,7 @@ impl OldRow {
 pub enum Cell {
     /// Null.
     Null,
-    /// Unchanged, stored out of line, and not in the log.
+    /// An unchanged TOAST value, which is not in the log.
     Unchanged,
     /// In text form.
     Text(Bytes),
@@ -156,7 +158,7 @@ pub enum Cell {
 }
 
 impl fmt::Debug for Cell {
-    /// Values never reach a log.
+    /// Omits the value, which must never reach a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("Null"),

@@ -1,7 +1,8 @@
-//! The preflight: everything that decides whether, and how, a member can be backed up, looked at before anything is done.
+//! The preflight check, which determines whether and how a member can be backed up before any work
+//! starts.
 //!
-//! Each finding names its object, says what follows from it, and has the statement that mends it where there is one. It changes nothing on the
-//! server.
+//! Each finding names its object, states the consequence, and includes a remedy if there is one.
+//! The check changes nothing on the server.
 
 mod database;
 mod pooler;
@@ -21,27 +22,30 @@ use crate::dsn::Dsn;
 use crate::layout::Oid;
 use crate::session::{Purpose, Session};
 
-/// Connections that a backup with two streams should find free: control, two holders, a change reader and the parts, and their likes.
+/// The number of free connections that a backup with two streams needs, for control, two snapshot
+/// holders, a change reader, the parts and similar uses.
 const CONNECTIONS: usize = 8;
 
-/// Databases that are looked at at once.
+/// The number of databases that are checked concurrently.
 const AT_ONCE: usize = 3;
 
-/// What a preflight is for.
+/// The parameters of a preflight check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// The databases of the backup; `None` for all that hold data of users.
+    /// The databases of the backup, or `None` for all that hold user data.
     pub databases: Option<Vec<String>>,
-    /// What of them is covered. Findings of relations that are not are nobody's business, but for rights that the whole schema takes.
+    /// The objects that the backup covers. Findings about other relations are irrelevant, except
+    /// for privileges that the whole schema needs.
     pub target: Target,
-    /// Whether tables or schemas are excluded. `pg_dump` does not lock those, and how many they are is not known.
+    /// Whether tables or schemas are excluded. `pg_dump` does not lock those, and their number is
+    /// unknown.
     pub has_exclusions: bool,
-    /// Databases whose chain goes on. Their tables with a key are not planned again, so estimated
+    /// The databases whose chain continues. Their keyed tables are not planned again, so estimated
     /// sizes are enough.
     pub continued: Vec<Oid>,
-    /// Snapshot mode is wanted, whatever the server offers.
+    /// Whether to use snapshot mode even if the server supports log mode.
     pub snapshot_mode: bool,
-    /// Sessions that a backup takes at most.
+    /// The maximum number of sessions that a backup uses.
     pub connections: usize,
 }
 
@@ -58,18 +62,18 @@ impl Default for Request {
     }
 }
 
-/// Looks at a member.
+/// Checks a member.
 ///
 /// # Errors
-/// Only what keeps it from looking: the server cannot be reached, the role is refused, or a database that was asked for does not exist.
-/// All else is a finding.
+/// Fails only if the check cannot run: the server is unreachable, the role is rejected, or a
+/// requested database does not exist. Everything else is a finding.
 pub async fn check(env: &Env, dsn: &Dsn, request: &Request) -> Result<Report, Fault> {
     let session = Session::connect(env, dsn, Purpose::Control).await?;
     check_with(env, dsn, &session, request, &drop).await
 }
 
-/// As [`check`], over a session that is open already. `reuse` gets each session that has read a
-/// database's catalogs: the server has them cached there.
+/// Like [`check`], over an open session. `reuse` receives each session that has read a database's
+/// catalogs, because its backend has them cached.
 pub(crate) async fn check_with(
     env: &Env,
     dsn: &Dsn,
@@ -78,7 +82,7 @@ pub(crate) async fn check_with(
     reuse: &(dyn Fn(Session) + Sync),
 ) -> Result<Report, Fault> {
     let databases = choose(databases(session).await?, request)?;
-    // By itself: it counts the sessions that there are.
+    // This runs alone, because it counts the open sessions.
     let of_server = server::look(env, dsn, session, databases.len(), request).await?;
     let shared = pooler::look(env, dsn, session);
     let mut looks = Vec::new();

@@ -1,5 +1,5 @@
-//! A small client of the replication protocol, for the one thing that SQL cannot do: making a logical slot whose consistent point has an exported
-//! snapshot. Changes are read over SQL.
+//! A minimal client of the replication protocol. It exists because SQL cannot create a logical slot
+//! and export the snapshot of its consistent point. Changes are read through SQL.
 
 mod login;
 mod wire;
@@ -15,37 +15,40 @@ use crate::identifier::quote;
 use crate::layout::Lsn;
 use wire::{BackendKey, Wire};
 
-/// How long a command other than making a slot may take.
+/// The deadline for every command except creating a slot.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(30);
 
-/// A role's own limits must not end a slot that waits for old transactions. They are lifted by a statement: poolers refuse a connection that begins with
-/// settings they do not know.
+/// Lifts the role's timeouts, which must not abort a slot that waits for old transactions. This is
+/// a statement because poolers reject unknown startup parameters.
 const NO_LIMITS: &str = "SELECT count(pg_catalog.set_config(name, '0', false)) FROM pg_catalog.pg_settings WHERE name IN \
      ('statement_timeout', 'lock_timeout', 'idle_in_transaction_session_timeout', 'idle_session_timeout', 'transaction_timeout')";
 
-/// Which server this is, and which of its histories.
+/// The identity of a server and its timeline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SystemIdentity {
-    /// The number that `initdb` gave the cluster; copies and standbys share it.
+    /// The identifier that `initdb` assigned to the cluster. Copies and standbys share it.
     pub system_id: u64,
-    /// The timeline: it changes with every promotion.
+    /// The timeline, which changes with every promotion.
     pub timeline: u32,
-    /// The end of what is flushed.
+    /// The end of the flushed WAL.
     pub flushed: Lsn,
 }
 
-/// A slot that was just made, with the snapshot of its consistent point.
+/// A newly created slot, with the snapshot of its consistent point.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedSlot {
-    /// Changes of transactions whose commit record lies here or later come out of the slot; the snapshot holds all others.
+    /// The slot yields the transactions that commit at or after this LSN. The snapshot contains all
+    /// others.
     pub consistent_point: Lsn,
-    /// The exported snapshot. It can be imported until the next command on the connection, or its end.
+    /// The exported snapshot. It can be imported until the connection runs another command or
+    /// closes.
     pub snapshot: String,
 }
 
-/// A connection that speaks the replication protocol, to one database.
+/// A replication protocol connection to one database.
 ///
-/// Dropped while a command runs, it cancels the command: a slot in the making would go on waiting, and keep log, unseen.
+/// Dropping it cancels a running command. Otherwise a slot that is being created would keep waiting
+/// and retaining WAL unnoticed.
 pub struct ReplicationSession {
     wire: Wire,
     env: Env,
@@ -58,7 +61,8 @@ impl ReplicationSession {
     /// Connects with `replication=database`.
     ///
     /// # Errors
-    /// `Unavailable` if the server cannot be reached or has no free WAL sender, `FailedPrecondition` if it refuses the role.
+    /// `Unavailable` if the server is unreachable or has no free WAL sender. `FailedPrecondition`
+    /// if it rejects the role.
     pub async fn connect(env: &Env, dsn: &Dsn) -> Result<Self, Fault> {
         let opened = tokio::time::timeout(dsn.connect_timeout, async {
             let mut wire = Wire::open(env, dsn).await?;
@@ -90,16 +94,16 @@ impl ReplicationSession {
         }
     }
 
-    /// The process of the connection's backend, as the server told it.
+    /// Returns the backend's pid, as the server reported it.
     #[must_use]
     pub fn pid(&self) -> i32 {
         self.key.pid
     }
 
-    /// Which server this is. Ends the use of a snapshot that was exported.
+    /// Reads the server's identity. This invalidates an exported snapshot.
     ///
     /// # Errors
-    /// What the server says, or `DeadlineExceeded`.
+    /// A server error, or `DeadlineExceeded`.
     pub async fn identify(&mut self) -> Result<SystemIdentity, Fault> {
         let row = self.command(COMMAND_DEADLINE, "IDENTIFY_SYSTEM").await?;
         let field = |index: usize| {
@@ -120,12 +124,12 @@ impl ReplicationSession {
         })
     }
 
-    /// Makes a logical slot for `pgoutput` and exports the snapshot of its consistent point. Waits until every transaction that is writing
-    /// now, in any database of the server, has ended.
+    /// Creates a logical slot for `pgoutput` and exports the snapshot of its consistent point.
+    /// Waits for all transactions that are currently writing, in any database of the server.
     ///
     /// # Errors
-    /// What the server says (`AlreadyExists`, no free slot, no right), or `DeadlineExceeded`; the server's own wait is then cut with the
-    /// connection, and the slot does not exist.
+    /// A server error, such as `AlreadyExists`, no free slot or a missing privilege. After
+    /// `DeadlineExceeded`, the server's wait ends with the connection, and no slot remains.
     pub async fn create_slot(
         &mut self,
         name: &str,
@@ -133,7 +137,7 @@ impl ReplicationSession {
         deadline: Duration,
     ) -> Result<CreatedSlot, Fault> {
         let kind = if temporary { "TEMPORARY " } else { "" };
-        // The old grammar, which every version reads.
+        // Use the old syntax, which every version accepts.
         let sql = format!(
             "CREATE_REPLICATION_SLOT {} {kind}LOGICAL pgoutput EXPORT_SNAPSHOT",
             quote(name)
@@ -152,16 +156,17 @@ impl ReplicationSession {
         })
     }
 
-    /// Drops a slot that nobody uses.
+    /// Drops an inactive slot.
     ///
     /// # Errors
-    /// What the server says (`NotFound`, `Unavailable` while it is in use), or `DeadlineExceeded`.
+    /// A server error, such as `NotFound`, or `Unavailable` while the slot is in use.
+    /// `DeadlineExceeded` on a timeout.
     pub async fn drop_slot(&mut self, name: &str) -> Result<(), Fault> {
         let sql = format!("DROP_REPLICATION_SLOT {}", quote(name));
         self.command(COMMAND_DEADLINE, &sql).await.map(drop)
     }
 
-    /// Runs a command that gives at most one row.
+    /// Runs a command that returns at most one row.
     async fn command(
         &mut self,
         deadline: Duration,

@@ -1,8 +1,8 @@
-//! Loads a backup into a server: into a database under a hidden name that is renamed at the end, or into hidden schemas of an existing
-//! database whose tables are moved at the end.
+//! Loads a backup into a server. The destination is either a hidden database that is renamed at the
+//! end, or hidden schemas in an existing database whose tables are moved at the end.
 //!
-//! Every step leaves a mark in the same transaction as its effect ([`Marks`]), so that a restore whose process died goes on where it
-//! was, with nothing done twice, and whatever was made can be thrown away at any moment.
+//! Every step records a mark in the same transaction as its effect ([`Marks`]). After a crash, a
+//! restore therefore resumes without repeating anything. Its objects can be discarded at any time.
 
 mod checks;
 mod database;

@@ -1,4 +1,5 @@
-//! Schemas: taken by PostgreSQL's own pg_dump under the exact snapshot, taken apart here, and run step by step over our own sessions.
+//! Schemas. PostgreSQL's pg_dump dumps them under the final snapshot. This module parses the dump
+//! into steps, which run over our own sessions.
 
 mod archive;
 mod dependents;

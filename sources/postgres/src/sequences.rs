@@ -1,5 +1,5 @@
-//! Values of sequences. They are in no change stream and follow no snapshot, so they are read when a backup ends: what is read is
-//! never behind what the rows were made with.
+//! Sequence values. They appear in no change log and ignore snapshots, so they are read at the end
+//! of a backup. The values read are never behind those in the rows.
 
 use crate::identifier::{literal, qualified, quote};
 use crate::layout::Oid;
@@ -8,75 +8,76 @@ use crate::text_row::{ask, run};
 use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 
-/// Sequences read or set by one statement.
+/// The number of sequences read or set per statement.
 const BATCH: usize = 200;
 
 /// The value of a sequence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SequenceValue {
-    /// Its identity in its database.
+    /// The sequence's OID in its database.
     pub oid: Oid,
     /// Its schema.
     pub schema: String,
     /// Its name.
     pub name: String,
-    /// The last value given out, or the first one to be.
+    /// The last value issued, or the first one to issue.
     pub last_value: i64,
-    /// Whether `last_value` was given out.
+    /// Whether `last_value` was issued.
     pub is_called: bool,
-    /// By how much it grows; negative for one that falls.
+    /// The increment, which is negative for a descending sequence.
     pub increment: i64,
-    /// The column that it belongs to: schema, table and column.
+    /// The owning column: schema, table and column.
     pub owned_by: Option<(String, String, String)>,
-    /// Whether its value could not be read: a restore goes on from its column.
+    /// Whether the value could not be read. A restore then continues from the values in the owning
+    /// column.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unknown: bool,
-    /// Why, if the role has the right to: for people alone.
+    /// The reason, if the read failed although the role has the privilege. For display only.
     #[serde(skip)]
     pub why_unknown: Option<String>,
 }
 
-/// A sequence, and what is needed to read it.
+/// A sequence and the prerequisites for reading it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SequenceFacts {
-    /// Its value is not read yet.
+    /// The sequence, with its value not yet read.
     value: SequenceValue,
-    /// Tables that it belongs to, or whose defaults take from it: `schema.table`.
+    /// The tables that own it or use it in a default, as `schema.table`.
     users: Vec<String>,
-    /// The role may use its schema.
+    /// Whether the role may use its schema.
     pub schema: bool,
-    /// The role may read it.
+    /// Whether the role may read it.
     pub select: bool,
-    /// It is unlogged, and the server is a standby: its value is on the primary alone.
+    /// Whether it is unlogged and the server is a standby. Only the primary has its value then.
     pub is_elsewhere: bool,
 }
 
 impl SequenceFacts {
-    /// Its identity in its database.
+    /// Returns the sequence's OID in its database.
     #[must_use]
     pub fn oid(&self) -> Oid {
         self.value.oid
     }
 
-    /// Its schema and name.
+    /// Returns its schema and name.
     #[must_use]
     pub fn name(&self) -> (&str, &str) {
         (&self.value.schema, &self.value.name)
     }
 
-    /// Its name as tables have theirs: `schema.name`.
+    /// Returns its name in the same format as for tables: `schema.name`.
     #[must_use]
     pub fn display_name(&self) -> String {
         format!("{}.{}", self.value.schema, self.value.name)
     }
 
-    /// Whether a table of a kind takes from it.
+    /// Returns whether any table that uses the sequence matches the predicate.
     pub fn serves(&self, is_meant: impl Fn(&str) -> bool) -> bool {
         self.users.iter().any(|table| is_meant(table))
     }
 }
 
-/// What was dropped since has no rights, and needs none.
+/// Lists sequences. One that has since been dropped has no privileges, and needs none.
 const SEQUENCES: &str = "
 SELECT c.oid, n.nspname, c.relname, s.seqincrement, tn.nspname, t.relname, a.attname,
        (SELECT coalesce(pg_catalog.json_agg(un.nspname || '.' || u.relname), '[]') FROM (
@@ -100,10 +101,11 @@ WHERE c.relkind = 'S' AND c.relpersistence <> 't'
       AND EXISTS (SELECT FROM pg_catalog.pg_extension AS x WHERE c.oid = ANY (x.extconfig) OR t.oid = ANY (x.extconfig)))
 ORDER BY c.oid";
 
-/// Lists all sequences of the database; of those of extensions only the ones that rows of the user's take from.
+/// Lists all sequences of the database. An extension's sequences are included only if user rows
+/// take values from them.
 ///
 /// # Errors
-/// What the server says.
+/// Any server error.
 pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
     let rows = ask(session, "cannot list sequences", SEQUENCES).await?;
     let facts = |row: &crate::text_row::TextRow| {
@@ -131,11 +133,11 @@ pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
     rows.iter().map(facts).collect()
 }
 
-/// Reads sequences of the database: those that are chosen, without those whose values are not on this server. Those that cannot be read are
-/// [unknown](SequenceValue::is_unknown).
+/// Reads the chosen sequences, except those whose values are not on this server. Unreadable ones
+/// are marked [unknown](SequenceValue::is_unknown).
 ///
 /// # Errors
-/// What the server says.
+/// Any server error.
 pub async fn capture(
     session: &Session,
     is_chosen: &(dyn Fn(&SequenceFacts) -> bool + Sync),
@@ -148,7 +150,7 @@ pub async fn capture(
         if session.attempt(read(session, batch)).await?.is_ok() {
             continue;
         }
-        // One of them is damaged.
+        // One of them is damaged. Read them one by one.
         for sequence in batch.chunks_mut(1) {
             let why = session.attempt(read(session, sequence)).await?.err();
             if let (Some(fault), [sequence]) = (why, sequence) {
@@ -188,17 +190,17 @@ async fn read(session: &Session, sequences: &mut [SequenceValue]) -> Result<(), 
 /// How sequences are set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SequenceMode {
-    /// To what was read: the restore is to the end of a backup.
+    /// Use the captured value. For a restore to the end of a backup.
     Captured,
-    /// To what was read, or further if the column that the sequence belongs to has gone further (or fallen, for a falling one): the
-    /// restore is to a time between two readings.
+    /// Use the captured value, or the owning column's furthest value if that is further in the
+    /// sequence's direction. For a restore to a time between two captures.
     AtLeastColumn,
 }
 
-/// Sets sequences; setting them again changes nothing.
+/// Sets sequences. Idempotent.
 ///
 /// # Errors
-/// What the server says, naming the sequence.
+/// Any server error, with the name of the sequence.
 pub async fn restore(
     session: &Session,
     values: &[SequenceValue],
@@ -219,8 +221,9 @@ pub async fn restore(
     Ok(())
 }
 
-/// Null where there is no such sequence, and then nothing is set: another version of an extension may not have it. Nor may the role change what a
-/// provider's extension owns.
+/// Returns an expression for the sequence. It is null, and nothing is set, in two cases: the
+/// sequence does not exist, as in another version of an extension, or it belongs to a provider's
+/// extension and the role may not change it.
 fn reference(value: &SequenceValue) -> String {
     format!(
         "(SELECT c.oid::pg_catalog.regclass FROM pg_catalog.pg_class AS c WHERE c.oid = pg_catalog.to_regclass({}) \
@@ -239,7 +242,8 @@ fn set_statement(value: &SequenceValue) -> String {
     )
 }
 
-/// Goes on to the column's furthest value, if that is further. A column that is no integer never moves the sequence.
+/// Returns a statement that advances the sequence to its column's furthest value, if that is
+/// further. A non-integer column never moves the sequence.
 fn raise_statement(value: &SequenceValue) -> Option<String> {
     let (schema, table, column) = value.owned_by.as_ref()?;
     let beyond = if value.increment < 0 { "<" } else { ">" };
@@ -254,7 +258,7 @@ fn raise_statement(value: &SequenceValue) -> Option<String> {
     ))
 }
 
-/// A relation with the furthest value `v` that a column has, in the direction in which the sequence goes.
+/// Returns a subquery for the column's furthest value `v`, in the direction of the sequence.
 pub(crate) fn furthest(value: &SequenceValue, column: &str, table: &str) -> String {
     let furthest = if value.increment < 0 { "min" } else { "max" };
     let column = quote(column);

@@ -1,7 +1,8 @@
-//! Sessions: one connection each, over a stream from `env.net`, with every setting pinned that changes what the server
-//! sends or how long it may take.
+//! Sessions. Each is one connection over a stream from `env.net`. Every setting that affects the
+//! server's output or time limits is pinned.
 //!
-//! A session that is dropped while a statement runs stops that statement: a cancel request goes to the server, and the connection is cut.
+//! Dropping a session stops its running statement: it sends a cancel request and closes the
+//! connection.
 
 mod answer;
 mod block_queue;
@@ -39,15 +40,16 @@ use block_queue::{BlockQueue, BlockReader};
 /// How long a catalog query or a small statement may take before it is cancelled.
 pub const STATEMENT_DEADLINE: Duration = Duration::from_secs(60);
 
-/// How long the server may send nothing while data is read. A part is at most some minutes of work even on a slow disk; a filter may skip
-/// much.
+/// How long the server may stay silent while data is read. A part takes at most a few minutes even
+/// on a slow disk, and a filter may skip many rows.
 pub const STALL_DEADLINE: Duration = Duration::from_secs(600);
 
-/// How long a session waits for a lock before it gives up and lets the application pass.
+/// How long a session waits for a lock before it gives up, so that it stops blocking the
+/// application.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connections that clients have, as an expression. What kind another role's backend is, is hidden from a role without `pg_read_all_stats`; a client's has
-/// a role and a database.
+/// An expression for the number of client connections. Without `pg_read_all_stats`, the backend
+/// type of other roles is hidden. A client is then recognised by having a role and a database.
 pub(crate) const CLIENTS: &str = "(SELECT count(*) FROM pg_catalog.pg_stat_activity AS c WHERE c.backend_type = 'client backend' \
      OR c.backend_type IS NULL AND c.usesysid IS NOT NULL AND c.datid IS NOT NULL)";
 
@@ -58,7 +60,7 @@ pub struct Session {
     driver: tokio::task::JoinHandle<()>,
     canceller: Canceller,
     block_queue: BlockQueue,
-    /// Statements whose end was not seen yet.
+    /// The number of statements not known to have ended.
     running: Arc<AtomicUsize>,
     info: ServerInfo,
 }
@@ -67,8 +69,9 @@ impl Session {
     /// Opens a session and pins its settings.
     ///
     /// # Errors
-    /// `Unavailable` if the server cannot be reached or has no free connection, `FailedPrecondition` if it refuses the role, `NotFound`
-    /// without such a database, `Unsupported` for a version below 14 or a connection that does not keep its settings (a pooler).
+    /// `Unavailable` if the server is unreachable or has no free connection. `FailedPrecondition`
+    /// if it rejects the role. `NotFound` if the database does not exist. `Unsupported` for a
+    /// version below 14, or a connection that does not keep its settings (a pooler).
     pub async fn connect(env: &Env, dsn: &Dsn, purpose: Purpose) -> Result<Self, Fault> {
         let opened = tokio::time::timeout(dsn.connect_timeout, Self::start(env, dsn, purpose));
         match opened.await {
@@ -106,7 +109,7 @@ impl Session {
             .await
             .map_err(|error| fault(&error).context(dsn))?;
         let driver = tokio::spawn(async move {
-            // A broken connection shows as an error of the statement that runs, or of the next one.
+            // A broken connection surfaces as an error of the current or the next statement.
             if let Err(error) = driver.await {
                 tracing::debug!(error = %describe(&error), "a connection to PostgreSQL ended");
             }
@@ -129,7 +132,7 @@ impl Session {
         Ok(session)
     }
 
-    /// What the server said about itself and the session.
+    /// Returns the properties of the server and the session.
     #[must_use]
     pub fn info(&self) -> &ServerInfo {
         &self.info
@@ -141,13 +144,14 @@ impl Session {
         Spelling::of(&self.info.client_encoding)
     }
 
-    /// The client itself, for what this type does not wrap. Statements sent through it are not cancelled when the session is dropped.
+    /// Returns the underlying client, for operations that this type does not wrap. Statements sent
+    /// through it are not cancelled when the session is dropped.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Stops a statement of this session from outside.
+    /// Returns a handle that cancels this session's running statement.
     #[must_use]
     pub fn canceller(&self) -> Canceller {
         self.canceller.clone()
@@ -156,7 +160,7 @@ impl Session {
     /// Runs a query within [`STATEMENT_DEADLINE`].
     ///
     /// # Errors
-    /// What the server says, or `DeadlineExceeded`.
+    /// Any server error, or `DeadlineExceeded`.
     pub async fn query(
         &self,
         sql: &str,
@@ -166,10 +170,10 @@ impl Session {
             .await
     }
 
-    /// Runs a query that gives exactly one row.
+    /// Runs a query that returns exactly one row.
     ///
     /// # Errors
-    /// What the server says, `DeadlineExceeded`, or `Internal` if there is not exactly one row.
+    /// Any server error, `DeadlineExceeded`, or `Internal` if there is not exactly one row.
     pub async fn query_one(
         &self,
         sql: &str,
@@ -182,37 +186,39 @@ impl Session {
     /// Runs statements without parameters, within [`STATEMENT_DEADLINE`].
     ///
     /// # Errors
-    /// What the server says, or `DeadlineExceeded`.
+    /// Any server error, or `DeadlineExceeded`.
     pub async fn execute(&self, sql: &str) -> Result<(), Fault> {
         self.execute_within(STATEMENT_DEADLINE, sql).await
     }
 
-    /// Runs statements without parameters, within a deadline of the caller's.
+    /// Runs statements without parameters, within `deadline`.
     ///
     /// # Errors
-    /// What the server says, or `DeadlineExceeded`.
+    /// Any server error, or `DeadlineExceeded`.
     pub async fn execute_within(&self, deadline: Duration, sql: &str) -> Result<(), Fault> {
         self.within(deadline, self.client.batch_execute(sql)).await
     }
 
-    /// Starts a `COPY … TO STDOUT`. Data comes as it is read: a slow reader slows the server, and nothing piles up here.
+    /// Starts a `COPY … TO STDOUT`. Data is streamed with backpressure: a slow reader slows the
+    /// server, and nothing accumulates here.
     ///
     /// # Errors
-    /// What the server says; `DeadlineExceeded` if it sends nothing for [`STALL_DEADLINE`].
+    /// Any server error. `DeadlineExceeded` if the server sends nothing for [`STALL_DEADLINE`].
     pub async fn copy_out(&self, sql: &str) -> Result<CopyOut, Fault> {
         self.copy_out_within(STALL_DEADLINE, sql).await
     }
 
-    /// As [`Session::copy_out`], for a statement that may send nothing for longer: one that computes its whole result first.
+    /// Like [`Session::copy_out`], for a statement that may stay silent for longer because it
+    /// computes its whole result first.
     ///
     /// # Errors
-    /// What the server says; `DeadlineExceeded` if it sends nothing for `stall`.
+    /// Any server error. `DeadlineExceeded` if the server sends nothing for `stall`.
     pub async fn copy_out_within(&self, stall: Duration, sql: &str) -> Result<CopyOut, Fault> {
         self.start_copy(stall, sql, None).await
     }
 
-    /// As [`Session::copy_out`], in blocks of many rows: for what is read through from its first byte to its last. A row that is
-    /// kept keeps its block in memory.
+    /// Like [`Session::copy_out`], but returns blocks of many rows, for data that is read from
+    /// start to end. Retaining a row keeps its whole block in memory.
     ///
     /// # Errors
     /// As [`Session::copy_out`].
@@ -229,7 +235,7 @@ impl Session {
         block_queue: Option<BlockReader>,
     ) -> Result<CopyOut, Fault> {
         let running = StatementGuard::new(&self.running);
-        // The server's "it begins" comes with the first data, not before.
+        // The server announces the start of the copy only with the first data.
         match tokio::time::timeout(stall, self.client.copy_out(sql)).await {
             Ok(Ok(stream)) => {
                 let canceller = self.canceller();
@@ -243,10 +249,11 @@ impl Session {
         }
     }
 
-    /// Runs a statement of tokio-postgres as one of this session: within a deadline, and stopped if the session is dropped.
+    /// Runs a tokio-postgres statement under this session's control: it has a deadline, and is
+    /// cancelled if the session is dropped.
     ///
     /// # Errors
-    /// What the server says, or `DeadlineExceeded`.
+    /// Any server error, or `DeadlineExceeded`.
     pub async fn within<T>(
         &self,
         deadline: Duration,
@@ -262,10 +269,11 @@ impl Session {
         }
     }
 
-    /// Does something with this session that the server may refuse for good, and gives why if it does: a transaction that is open goes on.
+    /// Runs `work`, and returns a permanent server error as the inner result. An open transaction
+    /// remains usable.
     ///
     /// # Errors
-    /// What passes by itself; what is none of the server's.
+    /// Transient errors, and errors that do not come from the server.
     pub(crate) async fn attempt<T>(
         &self,
         work: impl Future<Output = Result<T, Fault>>,
@@ -296,12 +304,14 @@ impl Session {
         )
     }
 
-    /// Whether a transaction may be open: the server said so last, or a statement was given up whose end was not seen.
+    /// Returns whether a transaction may be open: the server last reported one, or a statement was
+    /// abandoned before its end.
     pub(crate) fn may_be_in_transaction(&self) -> bool {
         !self.block_queue.is_idle() || self.running.load(Ordering::Acquire) > 0
     }
 
-    /// Whether a statement was given up before its end: the session is then not to be used again.
+    /// Returns whether a statement was abandoned before its end. The session must not be reused in
+    /// that case.
     #[must_use]
     pub fn is_spoilt(&self) -> bool {
         self.client.is_closed() || self.running.load(Ordering::Acquire) > 0
@@ -317,8 +327,8 @@ impl Drop for Session {
     }
 }
 
-/// Counts as a running statement until [`StatementGuard::ended`]; one that is dropped before counts for ever, for nobody knows
-/// what the server is doing then.
+/// Counts as a running statement until [`StatementGuard::ended`]. If dropped earlier, it counts for
+/// ever, because the server's state is then unknown.
 #[derive(Debug)]
 struct StatementGuard(Arc<AtomicUsize>);
 

@@ -1,5 +1,5 @@
-//! Results of catalog queries, as text: one round trip, no prepared statement, the same in every
-//! version.
+//! Catalog query results as text. This needs one round trip and no prepared statement, and works
+//! alike in every version.
 
 use crate::layout::Oid;
 use crate::session::{STATEMENT_DEADLINE, Session};
@@ -8,7 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 use tokio_postgres::SimpleQueryMessage;
 
-/// How long a statement of a restore may take: an index over a table of terabytes.
+/// The deadline for a restore statement, long enough to index a table of several terabytes.
 pub(crate) const LONG_DEADLINE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// One row of a query's result, as text.
@@ -18,22 +18,22 @@ pub(crate) struct TextRow {
 }
 
 impl TextRow {
-    /// A cell that may be null.
+    /// Returns a nullable cell.
     pub(crate) fn maybe(&self, column: usize) -> Option<&str> {
         self.cells.get(column).and_then(Option::as_deref)
     }
 
-    /// A cell; null reads as the empty text.
+    /// Returns a cell. Null reads as an empty string.
     pub(crate) fn text(&self, column: usize) -> String {
         self.maybe(column).unwrap_or_default().to_owned()
     }
 
-    /// A boolean cell; null reads as false.
+    /// Returns a boolean cell. Null reads as false.
     pub(crate) fn flag(&self, column: usize) -> bool {
         self.maybe(column) == Some("t")
     }
 
-    /// A number.
+    /// Parses a cell as a number.
     pub(crate) fn number<T: FromStr>(&self, column: usize) -> Result<T, Fault> {
         self.maybe(column)
             .and_then(|text| text.parse().ok())
@@ -45,12 +45,12 @@ impl TextRow {
             })
     }
 
-    /// An object id.
+    /// Parses a cell as an OID.
     pub(crate) fn oid(&self, column: usize) -> Result<Oid, Fault> {
         self.number(column).map(Oid)
     }
 
-    /// A list that was made by `array_to_json` or `json_agg` of texts.
+    /// Parses a list of strings produced by `array_to_json` or `json_agg`.
     pub(crate) fn list(&self, column: usize) -> Result<Vec<String>, Fault> {
         match self.maybe(column) {
             None => Ok(Vec::new()),
@@ -64,10 +64,11 @@ impl TextRow {
     }
 }
 
-/// Asks, and gives all rows. For catalogs: the answer is held in memory.
+/// Runs a query and returns all its rows. Meant for catalog queries, because the result is held in
+/// memory.
 ///
 /// # Errors
-/// What the server says, with `context` before it.
+/// Any server error, prefixed with `context`.
 pub(crate) async fn ask(
     session: &Session,
     context: &str,
@@ -76,7 +77,7 @@ pub(crate) async fn ask(
     ask_within(STATEMENT_DEADLINE, session, context, sql).await
 }
 
-/// As [`ask`], for a query that may take longer.
+/// Like [`ask`], for a query that may take longer.
 ///
 /// # Errors
 /// As [`ask`].
@@ -102,10 +103,11 @@ pub(crate) async fn ask_within(
     Ok(rows)
 }
 
-/// Runs statements whose rows nobody needs. They may take long: an index, the check of a foreign key.
+/// Runs statements and discards their rows. They may take long, for example to build an index or
+/// validate a foreign key.
 ///
 /// # Errors
-/// What the server says, with `context` before it.
+/// Any server error, prefixed with `context`.
 pub(crate) async fn run(session: &Session, context: &str, sql: &str) -> Result<(), Fault> {
     session
         .execute_within(LONG_DEADLINE, sql)
@@ -113,7 +115,7 @@ pub(crate) async fn run(session: &Session, context: &str, sql: &str) -> Result<(
         .map_err(|fault| fault.context(context))
 }
 
-/// A JSON array of strings, as PostgreSQL writes it.
+/// Parses a JSON array of strings, as PostgreSQL writes it.
 fn parse_list(text: &str) -> Option<Vec<String>> {
     let mut letters = text.trim().strip_prefix('[')?.strip_suffix(']')?.chars();
     let mut list = Vec::new();

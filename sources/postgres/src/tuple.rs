@@ -1,16 +1,16 @@
-//! A row's values: the tuple of `COPY … BINARY`, which is also how a row is kept.
+//! A row's values in the tuple format of `COPY … BINARY`, which is also the storage format.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_types::{ErrorCode, Fault};
 use std::fmt;
 
-/// The length that stands for null.
+/// The length that represents null.
 const NULL: i32 = -1;
 
-/// The length that stands for a value that a change left as it was (unchanged TOAST). It occurs in changes, never in `COPY`.
+/// The length that represents an unchanged TOAST value. It occurs in changes, never in `COPY`.
 const UNCHANGED: i32 = -2;
 
-/// The most columns that a tuple can have: PostgreSQL's own limit is 1600.
+/// The maximum number of columns in a tuple. PostgreSQL's own limit is 1600.
 const MAX_COLUMNS: usize = i16::MAX as usize;
 
 /// The value of one column.
@@ -18,14 +18,15 @@ const MAX_COLUMNS: usize = i16::MAX as usize;
 pub enum Field<'a> {
     /// Null.
     Null,
-    /// The change left the value as it was, and the log does not have it.
+    /// The change did not modify the value, and the log does not contain it.
     Unchanged,
-    /// The bytes of the type's send function (or its text, see [`crate::layout::Column::as_text`]).
+    /// The output of the type's send function (or its text, see
+    /// [`crate::layout::Column::as_text`]).
     Value(&'a [u8]),
 }
 
 impl fmt::Debug for Field<'_> {
-    /// Values never reach a log.
+    /// Hides values, which must never be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("Null"),
@@ -35,20 +36,23 @@ impl fmt::Debug for Field<'_> {
     }
 }
 
-/// A row's values in the order of [`crate::layout::Layout::columns`]: an i16 count, then for each column an i32 length and the bytes; −1 is
-/// null, −2 (in changes alone) a value left unchanged. Big endian. The structure was checked when the value was made.
+/// A row's values in the order of [`crate::layout::Layout::columns`].
+///
+/// The format is big-endian: an i16 count, then an i32 length and the bytes for each column. A
+/// length of −1 means null, and −2 (only in changes) means unchanged. The structure is validated on
+/// construction.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Tuple(Bytes);
 
 impl fmt::Debug for Tuple {
-    /// Values never reach a log.
+    /// Hides values, which must never be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Tuple({} bytes)", self.0.len())
     }
 }
 
 impl Tuple {
-    /// Takes bytes for a tuple.
+    /// Parses bytes as a tuple.
     ///
     /// # Errors
     /// [`ErrorCode::Corrupted`] if they are not exactly one tuple of `columns` columns.
@@ -56,10 +60,11 @@ impl Tuple {
         check(&bytes, columns).map(|_| Self(bytes))
     }
 
-    /// Puts a tuple together.
+    /// Builds a tuple from its fields.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if a value or the number of columns is longer than the form can say.
+    /// [`ErrorCode::Corrupted`] if a value's length or the number of columns exceeds the format's
+    /// limits.
     pub fn build<'a>(fields: impl ExactSizeIterator<Item = Field<'a>>) -> Result<Self, Fault> {
         if fields.len() > MAX_COLUMNS {
             return Err(malformed("it has too many columns"));
@@ -82,24 +87,24 @@ impl Tuple {
         Ok(Self(bytes.freeze()))
     }
 
-    /// The bytes that are kept.
+    /// Returns the encoded bytes.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// The values in column order.
+    /// Returns the values in column order.
     pub fn fields(&self) -> impl Iterator<Item = Field<'_>> {
         fields_of(&self.0)
     }
 
-    /// Whether every value is known.
+    /// Returns whether every value is known.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.fields().all(|field| field != Field::Unchanged)
     }
 
-    /// This row with the values that it left unchanged taken from the row version before it.
+    /// Returns this row with its unchanged values filled in from the previous row version.
     ///
     /// # Errors
     /// [`ErrorCode::Corrupted`] if the two have different numbers of columns.
@@ -123,10 +128,11 @@ impl Tuple {
     }
 }
 
-/// Sees that bytes are exactly one tuple of so many columns; says whether every value is known.
+/// Checks that `bytes` is exactly one tuple of `columns` columns. Returns whether every value is
+/// known.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if they are not.
+/// [`ErrorCode::Corrupted`] if it is not.
 pub(crate) fn check(bytes: &[u8], columns: usize) -> Result<bool, Fault> {
     let mut rest = bytes;
     let count = take::<2>(&mut rest).map(i16::from_be_bytes);
@@ -144,7 +150,7 @@ pub(crate) fn check(bytes: &[u8], columns: usize) -> Result<bool, Fault> {
     }
 }
 
-/// The values of a tuple that was [checked](check), in column order.
+/// Returns the values of a [checked](check) tuple, in column order.
 pub(crate) fn fields_of(bytes: &[u8]) -> impl Iterator<Item = Field<'_>> {
     let mut rest = bytes.get(2..).unwrap_or_default();
     std::iter::from_fn(move || {
@@ -184,7 +190,7 @@ pub(crate) mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// A value as tests say it: `None` null, `Some(Err(()))` unchanged.
+    /// A test value. `None` means null, and `Some(Err(()))` means unchanged.
     pub(crate) type Plain = Option<Result<Vec<u8>, ()>>;
 
     pub(crate) fn tuple(values: &[Plain]) -> Tuple {

@@ -1,4 +1,4 @@
-//! What is written in a statement, with its placeholders filled in.
+//! Evaluates a statement's arguments, substituting placeholders.
 
 use holdfast_client::v1;
 use holdfast_types::{AsOf, JobOption};
@@ -35,7 +35,7 @@ impl Execution<'_> {
         }
     }
 
-    /// The URI of a collection's default store, and those of its stores for localities.
+    /// Returns the URI of a collection's default store, and those of its locality stores.
     pub(super) fn stores(&self, uris: &[Str]) -> Result<(String, Vec<String>), SqlError> {
         let mut all = Vec::new();
         for uri in uris {
@@ -59,7 +59,7 @@ impl Execution<'_> {
         }
     }
 
-    /// What encrypts a backup, or opens it.
+    /// Returns the keys that encrypt or decrypt a backup.
     pub(super) fn encryption(
         &self,
         options: &Options,
@@ -134,7 +134,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Refuses options that cannot be honoured; none is ever ignored.
+    /// Rejects options that cannot be honoured. No option is ever ignored.
     pub(super) fn refuse_options(
         &self,
         options: &Options,
@@ -148,7 +148,7 @@ impl Execution<'_> {
         Ok(())
     }
 
-    /// `AS OF SYSTEM TIME`, as the cluster reads it; empty if it was not said.
+    /// Returns `AS OF SYSTEM TIME` in the cluster's format, or an empty string if it is absent.
     pub(super) fn as_of(&self, as_of: Option<&Expr>) -> Result<String, SqlError> {
         match as_of {
             Some(expr) => self.position("AS OF SYSTEM TIME", expr),
@@ -156,10 +156,11 @@ impl Execution<'_> {
         }
     }
 
-    /// A time in any of its forms, as the cluster reads it. `what` is the clause that it stands in.
+    /// Converts a time in any supported form to the cluster's format. `what` names the enclosing
+    /// clause.
     fn position(&self, what: &str, expr: &Expr) -> Result<String, SqlError> {
         let known = self.known();
-        // A decimal has more digits than a number of ours.
+        // A decimal has more digits than our numeric types can hold.
         if let Expr::Number(number) = expr {
             return as_of_text(what, number, &known);
         }
@@ -179,7 +180,7 @@ impl Execution<'_> {
         }
     }
 
-    /// An instant in the past or future, for NEWER THAN and OLDER THAN.
+    /// Evaluates a past or future instant, for NEWER THAN and OLDER THAN.
     pub(super) fn instant(
         &self,
         what: &str,
@@ -191,7 +192,7 @@ impl Execution<'_> {
         Ok(as_of.instant(now).map_err(SqlError::from)?.wall)
     }
 
-    /// A number that counts or identifies something.
+    /// Evaluates a count or an id.
     pub(super) fn number(&self, expr: &Expr, what: &str) -> Result<u64, SqlError> {
         let number = to_int(constant(&self.known(), expr)?)?;
         u64::try_from(number).map_err(|_| {

@@ -11,9 +11,9 @@ use crate::rows::{Rows, Value};
 use crate::syntax::ast::{AlterBackup, BackupDetail, ShowBackup, ShowBackups};
 use crate::syntax::expression::{Expr, Str};
 
-/// Backups that a list by id shows if it is not bounded on both sides, as in CockroachDB.
+/// The maximum number of backups listed by id unless both time bounds are given, as in CockroachDB.
 const MOST_IDS: usize = 50;
-/// Problems that an error lists.
+/// The maximum number of problems listed in an error.
 const MOST_PROBLEMS: usize = 10;
 
 /// The time bounds of a list.
@@ -54,7 +54,7 @@ impl Execution<'_> {
             newer: self.bound("NEWER THAN", show.newer_than.as_ref())?,
             older: self.bound("OLDER THAN", show.older_than.as_ref())?,
         };
-        // The default store has the manifests of all.
+        // The default store contains all the manifests.
         let (collection, _) = self.stores(&show.collection)?;
         let request = v1::ListBackupsRequest {
             collection,
@@ -103,7 +103,7 @@ impl Execution<'_> {
         expr.map(|expr| self.instant(what, expr)).transpose()
     }
 
-    /// Cuts a list that is not bounded on both sides, and says so.
+    /// Truncates a list that lacks a time bound, and sends a notice about it.
     async fn leave_out<T>(&self, list: &mut Vec<T>) {
         let more = list.len().saturating_sub(MOST_IDS);
         if more > 0 {
@@ -114,7 +114,7 @@ impl Execution<'_> {
         }
     }
 
-    /// ADD NEW_KMS … WITH OLD_KMS …: other keys open a chain, too.
+    /// Executes ADD NEW_KMS … WITH OLD_KMS …, which lets additional keys decrypt a chain.
     pub(super) async fn alter_backup(
         &self,
         alter: &AlterBackup,
@@ -214,7 +214,7 @@ pub(super) fn recorded_values(options: &BTreeMap<String, String>) -> impl Iterat
     })
 }
 
-/// The instant of a position as the cluster shows it.
+/// Parses the instant from a position as the cluster formats it.
 pub(super) fn time_of(text: &str) -> Option<Timestamp> {
     let as_of: holdfast_types::AsOf = text.parse().ok()?;
     let at = as_of.instant(Timestamp::default()).ok()?;
@@ -255,7 +255,7 @@ fn validation(shown: &v1::ShowBackupResponse, mut rows: Rows) -> Rows {
     rows
 }
 
-/// One row for each file of each layer.
+/// Returns one row for each file of each layer.
 fn files(shown: v1::ShowBackupResponse, mut rows: Rows) -> Rows {
     for layer in shown.layers {
         for file in layer.files {
@@ -284,13 +284,13 @@ fn files(shown: v1::ShowBackupResponse, mut rows: Rows) -> Rows {
     rows
 }
 
-/// Bytes as PostgreSQL shows them.
+/// Formats bytes as PostgreSQL does.
 fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
     format!("\\x{}", digits.collect::<String>())
 }
 
-/// One row a layer.
+/// Returns one row per layer.
 fn manifests(shown: v1::ShowBackupResponse, mut rows: Rows) -> Rows {
     for layer in shown.layers {
         let tables: Vec<_> = (layer.tables.iter())

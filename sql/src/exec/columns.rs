@@ -1,4 +1,4 @@
-//! The columns of what statements give: CockroachDB's names and types where it has them.
+//! The result columns of statements. They use CockroachDB's names and types where those exist.
 
 use holdfast_types::JobOption;
 
@@ -11,7 +11,7 @@ use crate::rows::{Column, ColumnType, columns};
 use crate::syntax::ast::{BackupDetail, ShowBackup, ShowJobs, Statement};
 use crate::syntax::expression::{Query, RowSource, Select};
 
-/// The columns that a statement gives; `None` if it gives no rows.
+/// Returns a statement's result columns, or `None` if it returns no rows.
 pub(super) fn columns_of(
     session: &SqlSession,
     statement: &Statement,
@@ -43,7 +43,7 @@ pub(super) fn columns_of(
         Statement::ShowBackups(_) => {
             let mut list = vec![
                 ("path", Text),
-                // Ours.
+                // Holdfast's own columns.
                 ("restorable_from", Time),
                 ("restorable_until", Time),
                 ("layers", Int),
@@ -79,7 +79,7 @@ pub(super) fn columns_of(
             ("read_speed", Text),
             ("write_speed", Text),
             ("can_delete", Bool),
-            // Workers of a directory on several machines may see different ones.
+            // Workers on different machines may see different directories under the same path.
             ("unseen", TextArray),
         ]),
         Statement::ShowUsers => fixed(&[
@@ -228,7 +228,7 @@ pub(super) fn columns_of(
     }
 }
 
-/// The first words of the command tag of a statement that shows something.
+/// Returns the command tag prefix of a read-only statement.
 pub(super) fn tag_of(statement: &Statement) -> &'static str {
     match statement {
         Statement::CheckSource { .. } | Statement::CheckConnection { .. } => "CHECK",
@@ -236,7 +236,7 @@ pub(super) fn tag_of(statement: &Statement) -> &'static str {
     }
 }
 
-/// Of BACKUP, RESTORE, VERIFY and COMPACT.
+/// Returns the columns of BACKUP, RESTORE, VERIFY and COMPACT.
 pub(super) fn columns_of_job(is_detached: bool) -> Vec<Column> {
     match is_detached {
         true => columns(&[("job_id", Int)]),
@@ -249,7 +249,7 @@ pub(super) fn columns_of_job(is_detached: bool) -> Vec<Column> {
     }
 }
 
-/// Of CREATE SCHEDULE and ALTER BACKUP SCHEDULE.
+/// Returns the columns of CREATE SCHEDULE and ALTER BACKUP SCHEDULE.
 pub(super) fn columns_of_made_schedules() -> Vec<Column> {
     columns(&[
         ("schedule_id", Int),
@@ -279,7 +279,7 @@ fn columns_of_schedules(is_for_backup: bool) -> Vec<Column> {
         true => list.extend([
             ("command", Text),
             ("backup_type", Text),
-            // Ours.
+            // Holdfast's own columns.
             ("keep", Text),
             ("keep_fulls", Int),
             ("overdue_since", Time),
@@ -315,7 +315,7 @@ fn columns_of_jobs(show: &ShowJobs) -> Vec<Column> {
     if show.options.has("execution details") {
         list.push(("execution_details", Json));
     }
-    // Ours, and last: programs read the others by position.
+    // Holdfast's own column comes last, because programs read the others by position.
     list.push(("problems", TextArray));
     columns(&list)
 }
@@ -367,7 +367,7 @@ fn columns_of_backup(show: &ShowBackup) -> Vec<Column> {
         let ids = ["database_id", "parent_schema_id", "object_id"];
         list.extend(ids.map(|name| (name, Int)));
     }
-    // What only a source with several members has.
+    // This column is specific to sources with several members.
     list.push(("member", Text));
     list.extend(recorded());
     columns(&list)
@@ -378,7 +378,7 @@ fn recorded() -> impl Iterator<Item = (&'static str, ColumnType)> {
     JobOption::recorded().map(|option| (option.name, Text))
 }
 
-/// The columns of a query; `with` are the names that are known where it stands.
+/// Returns the columns of a query. `with` contains the names in scope.
 pub(super) fn columns_of_query(
     session: &SqlSession,
     query: &Query,
@@ -404,7 +404,7 @@ fn columns_of_from(
     let mut with = with.to_vec();
     for (name, rows) in &select.with {
         let columns = columns_of_rows(session, rows, &with)?;
-        // The innermost counts.
+        // The innermost definition wins.
         with.insert(0, (name.clone(), columns));
     }
     match &select.from {

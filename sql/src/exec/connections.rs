@@ -13,7 +13,7 @@ use crate::syntax::expression::Str;
 use crate::syntax::options::Options;
 use crate::syntax::{Secrets, StatementDisplay};
 
-/// What all connections are for: keys are named by the statements that need them.
+/// The type of every connection. Statements that need keys name them directly.
 const STORAGE: &str = "STORAGE";
 
 impl Execution<'_> {

@@ -1,4 +1,4 @@
-//! What SHOW BACKUP says of each object of each layer.
+//! Builds the SHOW BACKUP rows for each object of each layer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +11,13 @@ use crate::error::SqlError;
 use crate::rows::{Rows, Value};
 use crate::syntax::ast::{BackupDetail, ShowBackup};
 
-/// The schema of tables that have none of their own.
+/// The schema shown for tables that have none.
 const PUBLIC: &str = "public";
 
-/// Which columns there are beside the usual ones.
+/// The optional columns to include.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ExtraColumns {
-    /// SCHEMAS: how everything is made, tables or not.
+    /// Whether SCHEMAS was given, which shows the definitions of all objects.
     pub(super) has_statements: bool,
     pub(super) has_rights: bool,
     pub(super) has_file_bytes: bool,
@@ -36,13 +36,13 @@ impl ExtraColumns {
         }
     }
 
-    /// Whether the layers have to be asked how their objects are made.
+    /// Returns whether the object definitions must be fetched.
     pub(super) fn need_definitions(self) -> bool {
         self.has_statements || self.has_rights
     }
 }
 
-/// How an object is made, as the cluster tells it.
+/// An object's definition, as the cluster reports it.
 #[derive(Debug, Clone, Default)]
 struct Definition {
     database: String,
@@ -54,17 +54,17 @@ struct Definition {
     grants: String,
 }
 
-/// How the objects of a chain are made.
+/// The object definitions of a chain.
 #[derive(Debug, Default)]
 pub(super) struct ChainDefinitions {
-    /// By member and the table's number.
+    /// Table definitions, keyed by member and relation id.
     tables: BTreeMap<(String, u64), Definition>,
-    /// What has no number: schemas, types, functions.
+    /// Objects without a relation id: schemas, types and functions.
     others: Vec<(String, Definition)>,
 }
 
 impl Execution<'_> {
-    /// Asks how the objects of a chain are made.
+    /// Fetches the object definitions of a chain.
     pub(super) async fn definitions(
         &self,
         request: v1::ShowBackupRequest,
@@ -89,7 +89,7 @@ impl Execution<'_> {
 }
 
 impl ChainDefinitions {
-    /// Reads a member's report; gives how many definitions it leaves out.
+    /// Parses a member's report. Returns the number of definitions that it omits.
     fn read(&mut self, member: &str, report: &str) -> u64 {
         let report: serde_json::Value = serde_json::from_str(report).unwrap_or_default();
         for object in report["objects"].as_array().into_iter().flatten() {
@@ -128,7 +128,8 @@ struct Object<'a> {
     definition: Option<&'a Definition>,
 }
 
-/// A block of rows for each layer: its databases, then its tables, and of the newest layer with [`ExtraColumns::has_statements`] everything else.
+/// Returns the rows of each layer: its databases, then its tables. With
+/// [`ExtraColumns::has_statements`], also lists all other objects of the newest layer.
 pub(super) fn contents(
     shown: &v1::ShowBackupResponse,
     columns: ExtraColumns,
@@ -140,7 +141,7 @@ pub(super) fn contents(
             .map(|table| (table.member.as_str(), table.database.as_str()))
             .collect();
         for (member, database) in databases {
-            // What a layer has of the database itself: of PostgreSQL all changes.
+            // The layer's entry for the database itself. For PostgreSQL, it contains all changes.
             let mut own = layer.tables.iter().filter(|table| {
                 table.table.is_empty() && table.member == member && table.database == database
             });
@@ -224,14 +225,14 @@ impl ExtraColumns {
         if self.has_statements {
             row.push(made(|made| &made.statement));
         }
-        // A layer does not tell what its statement named, and there are no regions.
+        // A layer does not record its statement's target, and there are no regions.
         row.extend([Value::Null, Value::Null]);
         if self.has_rights {
             row.push(made(|made| &made.grants));
             row.push(made(|made| &made.owner));
         }
         if self.has_file_bytes {
-            // Files hold several tables: each is given its share.
+            // Files contain several tables, so give each a proportional share.
             let whole: u64 = layer.tables.iter().map(|table| table.size_bytes).sum();
             let share = u128::from(layer.file_bytes) * u128::from(object.size);
             let share = share.checked_div(u128::from(whole));
@@ -246,7 +247,8 @@ impl ExtraColumns {
     }
 }
 
-/// The numbers of the database, of the schema, which a layer does not tell, and of the object itself.
+/// Returns the ids of the database, the schema and the object. The schema's is null, because layers
+/// do not record it.
 fn ids(object: &Object<'_>) -> [Value; 3] {
     let some = |number: u64| match number {
         0 => Value::Null,

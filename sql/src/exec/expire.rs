@@ -9,10 +9,11 @@ use crate::rows::{Rows, Value};
 use crate::syntax::ast::{Expire, Statement};
 
 impl Execution<'_> {
-    /// A row for every chain of the collection. What goes is gone then, unless nobody waits.
+    /// Expires chains and returns a row for every chain in the collection. Waits for their removal
+    /// unless detached.
     pub(super) async fn expire(&self, expire: &Expire) -> Result<StatementResult, SqlError> {
         let is_dry = expire.is_dry_run;
-        // What only looks may stand in a transaction.
+        // A dry run is allowed inside a transaction.
         let is_detached = !is_dry && self.detached("EXPIRE BACKUPS", &expire.options).await?;
         let answer = self
             .api()

@@ -1,4 +1,4 @@
-//! EXPLAIN: what a statement would do, without doing it.
+//! EXPLAIN, which shows what a statement would do without running it.
 
 use holdfast_client::v1;
 use holdfast_client::v1::submit_backup_request::Layer;
@@ -15,7 +15,7 @@ use crate::syntax::expression::Str;
 use crate::syntax::options::Options;
 use crate::syntax::{Secrets, StatementDisplay};
 
-/// Bytes of a table that are read as one part, as far as a source decides it.
+/// The approximate size of one part of a table, in bytes. The source decides the actual size.
 const PART: u64 = 64 << 20;
 
 impl Execution<'_> {
@@ -166,7 +166,7 @@ impl Execution<'_> {
         let subdir = request.subdir.clone();
         let answer = match self.api().check_restore(request).await {
             Ok(answer) => answer,
-            // A source that is nothing but rows has nothing that could stand in the way but names.
+            // For a source that contains only rows, only name conflicts can block a restore.
             Err(fault) if fault.code == ErrorCode::Unsupported => {
                 lines.push(format!("objects: {}", fault.message));
                 v1::CheckRestoreResponse::default()
@@ -186,7 +186,7 @@ impl Execution<'_> {
             as_of,
         };
         let layers = self.api().show_backup(shown).await?.layers;
-        // As of a place in a member's log it is not told which of them are read.
+        // For a restore to a log position, the response does not say which layers are read.
         let is_told = layers.iter().any(|layer| layer.is_read);
         let read = layers.iter().filter(|layer| layer.is_read || !is_told);
         lines.extend(read.map(layer_line));
@@ -257,7 +257,7 @@ impl Execution<'_> {
         Ok(())
     }
 
-    /// A chain, and which of its layers a restore of its end reads.
+    /// Fetches a chain, including which layers a restore to its end reads.
     async fn chain(
         &self,
         subdir: &Str,
@@ -299,7 +299,7 @@ impl Execution<'_> {
     }
 }
 
-/// A layer that would be read.
+/// Describes a layer that would be read.
 fn layer_line(layer: &v1::Layer) -> String {
     format!(
         "layer of the chain: {} ending {}, {} rows, {} bytes stored",
@@ -307,7 +307,8 @@ fn layer_line(layer: &v1::Layer) -> String {
     )
 }
 
-/// What a member says of how it would be backed up: how much there is of what is named, and what keeps a backup from being made.
+/// Appends a member's check results: the size of the named targets, and the findings that block a
+/// backup.
 fn look(member: &v1::CheckedMember, named: &[String], lines: &mut Vec<String>) {
     if let Some(fault) = &member.fault {
         lines.push(format!(

@@ -1,4 +1,4 @@
-//! A cluster that remembers what it was asked, and answers from a script.
+//! A fake cluster that records requests and returns scripted responses.
 
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, JobStream, v1};
@@ -12,14 +12,13 @@ mod stock;
 pub(crate) use stock::source;
 use stock::{layer, schedules};
 
-/// The cluster.
 #[derive(Debug)]
 pub(crate) struct FakeCluster {
-    /// What was asked, in Rust's notation.
+    /// The recorded requests, in `Debug` format.
     asked: Mutex<Vec<String>>,
     sources: Mutex<Vec<v1::Source>>,
     jobs: Mutex<BTreeMap<u64, watch::Sender<v1::Job>>>,
-    /// What a submitted job becomes at once.
+    /// The state that a submitted job immediately takes.
     outcome: Mutex<v1::Job>,
     pub(crate) backup: v1::ShowBackupResponse,
 }
@@ -62,12 +61,12 @@ impl FakeCluster {
         self
     }
 
-    /// What submitted jobs become at once.
+    /// Sets the state that submitted jobs immediately take.
     pub(crate) fn submitted_become(&self, job: v1::Job) {
         *locked(&self.outcome) = job;
     }
 
-    /// Puts a job there, or changes it.
+    /// Adds or replaces a job.
     pub(crate) fn put(&self, job: v1::Job) {
         let mut jobs = locked(&self.jobs);
         match jobs.get(&job.id) {
@@ -80,7 +79,7 @@ impl FakeCluster {
         }
     }
 
-    /// What was asked since the last time.
+    /// Returns the requests since the last call.
     pub(crate) fn asked(&self) -> Vec<String> {
         std::mem::take(&mut *locked(&self.asked))
     }
@@ -89,7 +88,7 @@ impl FakeCluster {
         locked(&self.asked).push(format!("{what:?}"));
     }
 
-    /// Requests do not show the URIs in them.
+    /// Records URIs, which a request's `Debug` output hides.
     fn note_places(&self, first: &str, more: &[String]) {
         self.note(("at", first, more));
     }

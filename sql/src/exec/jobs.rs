@@ -11,11 +11,11 @@ use crate::error::SqlError;
 use crate::rows::{Rows, Value};
 use crate::syntax::ast::{ControlJobs, JobSet, JobType, JobVerb, ShowJobs};
 
-/// Jobs that a list asks for at most: the cluster's own bound.
+/// The maximum number of jobs to list, which is the cluster's own limit.
 const MOST_JOBS: u32 = 10_000;
-/// Characters of a description in the list.
+/// The maximum length of a description in the list, in characters.
 const DESCRIPTION: usize = 100;
-/// Jobs that are waited for at once.
+/// The number of jobs awaited concurrently.
 const WAITED_FOR: usize = 64;
 
 impl Execution<'_> {
@@ -37,7 +37,7 @@ impl Execution<'_> {
     ) -> Result<Rows, SqlError> {
         let is_list = show.jobs.is_none();
         let jobs = match &show.jobs {
-            // No job starts by itself.
+            // There are no automatic jobs.
             None if show.is_automatic => Vec::new(),
             None => self.list_jobs(false).await?,
             Some(JobSet::Query(query)) => {
@@ -47,7 +47,7 @@ impl Execution<'_> {
                     false => self.jobs(&ids).await?,
                 }
             }
-            // These are not of SHOW.
+            // SHOW does not accept this form.
             Some(JobSet::All(_)) => Vec::new(),
             Some(JobSet::ForSchedules(schedules)) => {
                 let mut jobs = self.jobs_of_schedules(schedules).await?;
@@ -71,7 +71,7 @@ impl Execution<'_> {
         Ok(rows)
     }
 
-    /// The jobs with these ids; those that are forgotten are left out, as in CockroachDB.
+    /// Returns the jobs with these ids. Unknown ids are skipped, as in CockroachDB.
     async fn jobs(&self, ids: &[u64]) -> Result<Vec<v1::Job>, SqlError> {
         let mut jobs = Vec::new();
         for id in ids {
@@ -121,7 +121,7 @@ impl Execution<'_> {
             };
             match self.api().control_job(request).await {
                 Ok(_) => count += 1,
-                // One of all that ended in the meantime needs nothing any more.
+                // When controlling all jobs, ignore any that have ended in the meantime.
                 Err(fault)
                     if is_all
                         && matches!(
@@ -143,7 +143,7 @@ impl Execution<'_> {
         )))
     }
 
-    /// All jobs of a kind that a verb would change.
+    /// Returns all jobs of a kind that `verb` would change.
     async fn jobs_to_control(&self, verb: JobVerb, kind: JobType) -> Result<Vec<u64>, SqlError> {
         let wanted = |job: &v1::Job| job.kind == kind.as_str() && changes(verb, job);
         let jobs = self.list_jobs(false).await?;
@@ -155,7 +155,7 @@ impl Execution<'_> {
     }
 }
 
-/// Whether a verb would change a job.
+/// Returns whether `verb` would change the job.
 fn changes(verb: JobVerb, job: &v1::Job) -> bool {
     let is_live = matches!(state_of(job), Some(JobState::Pending | JobState::Running));
     let is_paused = state_of(job) == Some(JobState::Paused);
@@ -166,10 +166,10 @@ fn changes(verb: JobVerb, job: &v1::Job) -> bool {
     }
 }
 
-/// The sort key of jobs: see [`order`].
+/// The sort key that [`order`] returns.
 type JobSortKey = (bool, Reverse<[Option<u64>; 2]>, Reverse<u64>);
 
-/// Unfinished jobs first, then by the time of their end, the newest first, then by that of their start.
+/// Sorts unfinished jobs first, then by end time and start time, newest first.
 fn order(job: &v1::Job) -> JobSortKey {
     let micros = |text: &str| {
         let time: Option<holdfast_types::Timestamp> = text.parse().ok();
@@ -180,7 +180,7 @@ fn order(job: &v1::Job) -> JobSortKey {
     (finished.is_some(), Reverse(times), Reverse(job.id))
 }
 
-/// How a job is carried out: what it has moved, who works on it, and what it waits for.
+/// Returns a job's execution details: data transferred, running tasks and what it is waiting for.
 fn details(job: &v1::Job) -> Value {
     let running = |task: &v1::RunningTask| {
         serde_json::json!({
@@ -221,7 +221,7 @@ fn details(job: &v1::Job) -> Value {
     Value::Json(details.to_string())
 }
 
-/// The row of a job, in the order of `columns_of_jobs`, up to its errors.
+/// Returns a job's row in the order of `columns_of_jobs`, up to the errors column.
 fn row(job: v1::Job, is_list: bool, leader: u64) -> Vec<Value> {
     let is_over = state_of(&job).is_some_and(JobState::is_terminal);
     let description = match is_list && job.description.chars().count() > DESCRIPTION {

@@ -1,4 +1,4 @@
-//! Statements that are about the session alone.
+//! Statements that affect only the session.
 
 use super::StatementResult;
 use super::session::{SqlSession, Transaction};
@@ -6,19 +6,19 @@ use crate::error::{SqlError, state};
 use crate::rows::{Column, ColumnType, Rows, Value};
 use crate::syntax::ast::Statement;
 
-/// The result of a statement about the session.
+/// The result of a session statement.
 #[derive(Debug, PartialEq)]
 pub(crate) struct LocalResult {
     pub(crate) answer: StatementResult,
-    /// Variables that the client is told of.
+    /// The variables to report to the client.
     pub(crate) reported: Vec<(&'static str, String)>,
 }
 
-/// Performs what is about the session alone; `None` if the cluster has to be asked. Whether there are prepared statements, and which, is the server's
-/// business.
+/// Executes a statement that affects only the session. Returns `None` if it needs the cluster. The
+/// server manages prepared statements itself.
 ///
 /// # Errors
-/// The session's transaction has failed, or a variable cannot be set.
+/// If the session's transaction has failed, or a variable cannot be set.
 pub(crate) fn perform(
     session: &mut SqlSession,
     statement: &Statement,

@@ -1,9 +1,10 @@
-//! Statements that are read and have no meaning here. They say so; none is silently done by half.
+//! Statements that parse but do not apply to Holdfast. They fail with a reason, and never run in
+//! part.
 
 use crate::error::SqlError;
 use crate::syntax::ast::Statement;
 
-/// Why a statement is not performed, if it is not.
+/// Returns the error for a statement that does not apply, or `None`.
 pub(super) fn refusal(statement: &Statement) -> Option<SqlError> {
     let why = match statement {
         Statement::AlterJobOwner { .. } => {

@@ -14,7 +14,7 @@ use crate::syntax::options::{MEMBER, OptionValue, Options};
 use crate::syntax::words::nearest;
 use crate::syntax::{Secrets, StatementDisplay};
 
-/// What begins the connection string of a PostgreSQL server.
+/// The prefixes of a PostgreSQL connection string.
 const POSTGRES: [&str; 2] = ["postgres://", "postgresql://"];
 
 impl Execution<'_> {
@@ -326,7 +326,7 @@ impl Execution<'_> {
     }
 }
 
-/// A number of bytes: `100`, `64MiB`.
+/// Parses a byte count such as `100` or `64MiB`.
 pub(super) fn bytes(option: &str, text: &str) -> Result<u64, SqlError> {
     const UNITS: [(&str, u32); 9] = [
         ("kib", 10),
@@ -358,7 +358,7 @@ pub(super) fn bytes(option: &str, text: &str) -> Result<u64, SqlError> {
         })
 }
 
-/// A member as a statement would have it. Passwords are not given back.
+/// Converts a member to its form in a statement. Passwords are masked.
 fn written(member: v1::Member) -> Member {
     let mut options = Options::none(&MEMBER);
     let mut give = |name: &str, text: String| {
@@ -381,7 +381,7 @@ fn written(member: v1::Member) -> Member {
     }
 }
 
-/// What is said of a member: a row for each finding.
+/// Appends a row for each finding of a member.
 pub(super) fn push_checks(rows: &mut Rows, member: v1::CheckedMember) {
     let head = [
         Value::Text(member.name),
@@ -400,7 +400,7 @@ pub(super) fn push_checks(rows: &mut Rows, member: v1::CheckedMember) {
         ]);
         return;
     }
-    // The form is `holdfast_source::MemberCheck`'s, of which only texts are shown.
+    // The report is a `holdfast_source::MemberCheck`. Only its text fields are shown.
     let report: serde_json::Value = serde_json::from_str(&member.report).unwrap_or_default();
     let text = |value: &serde_json::Value| Value::some_text(value.as_str().unwrap_or_default());
     push([

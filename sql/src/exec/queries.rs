@@ -1,4 +1,4 @@
-//! SELECT and VALUES: their rows come from statements that show something.
+//! SELECT and VALUES. Their input rows come from read-only statements.
 
 use holdfast_client::find_schedules;
 
@@ -34,7 +34,7 @@ impl Execution<'_> {
         let mut with = with.clone();
         for (name, rows) in &select.with {
             let rows = Box::pin(self.rows(rows, &with)).await?;
-            // The innermost counts.
+            // The innermost definition wins.
             with.insert(0, (name.clone(), rows));
         }
         let from = match &select.from {
@@ -61,7 +61,7 @@ impl Execution<'_> {
         }
     }
 
-    /// The ids that a query gives, each once.
+    /// Returns the distinct ids that a query produces.
     pub(super) async fn ids(&self, query: &Query) -> Result<Vec<u64>, SqlError> {
         let mut ids = Vec::new();
         for value in self.one_column(query).await? {
@@ -73,7 +73,7 @@ impl Execution<'_> {
         Ok(ids)
     }
 
-    /// The ids of schedules, which a query may also name by their labels.
+    /// Returns the schedule ids that a query produces. It may also name schedules by label.
     pub(super) async fn schedule_ids(&self, query: &Query) -> Result<Vec<u64>, SqlError> {
         let mut ids = Vec::new();
         for value in self.one_column(query).await? {
@@ -94,7 +94,7 @@ impl Execution<'_> {
         Ok(ids)
     }
 
-    /// The values of a query with one column, without NULL.
+    /// Returns the non-NULL values of a single-column query.
     async fn one_column(&self, query: &Query) -> Result<Vec<Value>, SqlError> {
         let rows = Box::pin(self.query(query)).await?;
         if rows.columns.len() != 1 {

@@ -6,7 +6,7 @@ use crate::syntax::ast::ScheduleOption;
 use crate::syntax::expression::Str;
 use crate::syntax::words::nearest;
 
-/// Their names.
+/// The option names.
 const OPTIONS: [&str; 6] = [
     "first_run",
     "on_execution_failure",
@@ -16,21 +16,21 @@ const OPTIONS: [&str; 6] = [
     "keep_fulls",
 ];
 
-/// Options after WITH SCHEDULE OPTIONS, each at most once.
+/// The options after WITH SCHEDULE OPTIONS. Each may appear once.
 #[derive(Default)]
 pub(super) struct ScheduleOptions {
     pub(super) first_run: Option<String>,
     pub(super) on_failure: Option<String>,
     pub(super) on_previous: Option<String>,
     pub(super) ignores_existing: bool,
-    /// For how long everything stays restorable.
+    /// How long backups stay restorable.
     pub(super) keep: Option<String>,
-    /// How many fulls stay.
+    /// The number of full backups to keep.
     pub(super) keep_fulls: Option<u32>,
 }
 
 impl ScheduleOptions {
-    /// Takes an option in.
+    /// Parses and stores one option.
     pub(super) fn take(
         &mut self,
         run: &Execution<'_>,
@@ -61,7 +61,7 @@ impl ScheduleOptions {
                 self.ignores_existing = true;
                 return Ok(());
             }
-            // The metrics tell it of every schedule.
+            // The metrics already report this for every schedule.
             "updates_cluster_last_backup_time_metric" => {
                 return match value {
                     Some(value) => check_truth(&lower, &run.text(value)?),
@@ -87,7 +87,7 @@ impl ScheduleOptions {
     }
 }
 
-/// One statement says the same twice.
+/// Returns the error for a clause that is given twice.
 pub(super) fn twice(what: &str) -> SqlError {
     SqlError::new(
         state::INVALID_PARAMETER_VALUE,

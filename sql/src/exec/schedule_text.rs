@@ -1,4 +1,4 @@
-//! A schedule as SQL: the statement that it performs, and the one that would make it.
+//! Prints a schedule as SQL: the statement that it runs, and the statement that would create it.
 
 use holdfast_client::v1;
 use holdfast_types::ValueKind;
@@ -10,7 +10,7 @@ use crate::syntax::expression::Str;
 use crate::syntax::options::{self, OptionValue, Options, Truth};
 use crate::syntax::{Secrets, StatementDisplay};
 
-/// The statement that a schedule performs. It has the collection's address, which holds no secrets.
+/// Returns the statement that a schedule runs. The collection's address in it contains no secrets.
 pub(super) fn backup_of(schedule: &v1::Schedule) -> String {
     let statement = Statement::Backup(Backup {
         targets: targets_of(schedule),
@@ -26,7 +26,7 @@ pub(super) fn backup_of(schedule: &v1::Schedule) -> String {
     StatementDisplay(&statement, Secrets::Shown).to_string()
 }
 
-/// The statement that would make a schedule, with its pair.
+/// Returns the statement that would create a schedule and its partner.
 pub(super) fn created(schedule: &v1::Schedule, partner: Option<&v1::Schedule>) -> Statement {
     let cron = |text: &str| Str::Literal(text.to_owned());
     let is_full = schedule.backup_type == "FULL";
@@ -115,7 +115,7 @@ fn options_of(schedule: &v1::Schedule, is_detached: bool) -> Options {
         };
         options.set(option.name, value);
     }
-    // Neither was secret when the cluster gave it.
+    // The cluster has already removed the secrets from both.
     if let Some(keys) = &schedule.keys {
         if keys.passphrase {
             let hidden = Str::Literal("*****".to_owned());

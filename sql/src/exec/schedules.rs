@@ -1,4 +1,5 @@
-//! Schedules: CREATE SCHEDULE FOR BACKUP, ALTER BACKUP SCHEDULE, SHOW SCHEDULES, and PAUSE, RESUME and DROP.
+//! Schedules: CREATE SCHEDULE FOR BACKUP, ALTER BACKUP SCHEDULE, SHOW SCHEDULES, and PAUSE, RESUME
+//! and DROP.
 
 use holdfast_client::{find_schedules, v1};
 use holdfast_types::{JobKind, JobOption};
@@ -18,10 +19,10 @@ use crate::syntax::expression::{Expr, Query};
 use crate::syntax::options::Options;
 use crate::syntax::{Secrets, StatementDisplay};
 
-/// The options of a backup that its schedules cannot have.
+/// The backup options that a schedule cannot have.
 const REFUSED: [(&str, &str); 1] = [("start_chain", "scheduled fulls always start a chain")];
 
-/// A cadence, as the cluster reads it.
+/// Converts a cadence to the cluster's format.
 fn cadence(run: &Execution<'_>, full: &FullCadence) -> Result<String, SqlError> {
     match full {
         FullCadence::Always => Ok("ALWAYS".to_owned()),
@@ -91,7 +92,7 @@ impl Execution<'_> {
         })
     }
 
-    /// A time in any of its forms, or one from now on such as `1h`, as the cluster reads it.
+    /// Converts a time in any supported form, or a delay such as `1h`, to the cluster's format.
     fn first_run(&self, text: &str) -> Result<String, SqlError> {
         let known = self.known();
         let time = known.zone.first_run(text, known.now);
@@ -108,7 +109,7 @@ impl Execution<'_> {
             ..v1::AlterScheduleRequest::default()
         };
         let mut requested = ScheduleOptions::default();
-        // Whether it is to run now, and whether that is the fulls' half.
+        // `Some` if a schedule should run now, and `true` if it is the one for full backups.
         let mut now: Option<bool> = None;
         for command in &alter.commands {
             let (what, is_again) = match command {
@@ -186,7 +187,7 @@ impl Execution<'_> {
         })
     }
 
-    /// The id of a schedule that is named; either of a pair stands for both.
+    /// Resolves a schedule name to an id. Either schedule of a pair identifies both.
     async fn schedule_to_alter(&self, name: &ScheduleName) -> Result<u64, SqlError> {
         let label = match name {
             ScheduleName::Id(id) => {
@@ -204,13 +205,14 @@ impl Execution<'_> {
         Ok(found.first().map_or(0, |schedule| schedule.id))
     }
 
-    /// EXECUTE [FULL] IMMEDIATELY: the incrementals of a pair, unless it says FULL.
+    /// Executes EXECUTE [FULL] IMMEDIATELY. It runs a pair's incremental schedule unless FULL is
+    /// given.
     async fn run_now(
         &self,
         schedules: Vec<v1::Schedule>,
         is_full: bool,
     ) -> Result<Vec<v1::Schedule>, SqlError> {
-        // Of a pair the incrementals come first.
+        // In a pair, the incremental schedule comes first.
         let chosen = match is_full {
             true => schedules.last(),
             false => schedules.first(),
@@ -230,7 +232,8 @@ impl Execution<'_> {
         Ok(schedules.into_iter().map(run).collect())
     }
 
-    /// The options of a backup that its schedule can change: whether it keeps every version, and all of its keys.
+    /// Returns the backup options that a schedule can change: revision history and the complete set
+    /// of keys.
     fn altered_options(
         &self,
         options: &Options,
@@ -294,7 +297,7 @@ impl Execution<'_> {
         Ok(rows)
     }
 
-    /// The schedule of this id, or those of this label.
+    /// Returns the schedule with this id, or the schedules with this label.
     async fn named_schedules(&self, name: &Expr) -> Result<Vec<v1::Schedule>, SqlError> {
         let name = Query::Values(vec![vec![name.clone()]]);
         let ids = Box::pin(self.schedule_ids(&name)).await?;
@@ -349,7 +352,7 @@ impl Execution<'_> {
         let mut gone: Vec<u64> = Vec::new();
         let mut count = 0;
         for id in ids {
-            // The fulls' schedule took it along.
+            // It was dropped along with its full schedule.
             if gone.contains(&id) {
                 count += 1;
                 continue;
@@ -381,7 +384,7 @@ impl Execution<'_> {
         )))
     }
 
-    /// The jobs of schedules.
+    /// Returns the jobs of the given schedules.
     pub(super) async fn jobs_of_schedules(
         &self,
         schedules: &Query,
@@ -399,7 +402,7 @@ impl Execution<'_> {
     }
 }
 
-/// What CREATE and ALTER give: of a pair the incrementals first.
+/// Returns the result rows of CREATE and ALTER. In a pair, the incremental schedule comes first.
 fn made_rows(schedules: Vec<v1::Schedule>) -> Rows {
     let mut rows = Rows::new(columns::columns_of_made_schedules());
     for schedule in schedules {
@@ -420,7 +423,7 @@ fn made_rows(schedules: Vec<v1::Schedule>) -> Rows {
     rows
 }
 
-/// The row of a schedule, in the order of the columns of SHOW SCHEDULES.
+/// Returns a schedule's row in the column order of SHOW SCHEDULES.
 fn row(schedule: v1::Schedule, is_for_backup: bool) -> Vec<Value> {
     let statement = backup_of(&schedule);
     let command = match is_for_backup {

@@ -1,4 +1,4 @@
-//! What a session remembers between statements.
+//! The state that a session keeps between statements.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use crate::query::EvalContext;
 use crate::rows::Value;
 use crate::syntax::words::{VARIABLES, nearest};
 
-/// What drivers take for the server's version: the protocol is that of PostgreSQL 16.
+/// The server version reported to drivers. The protocol is that of PostgreSQL 16.
 pub(crate) const SERVER_VERSION: &str = "16.0 (Holdfast)";
 
-/// Variables that a client is told of when they change.
+/// The variables whose changes are reported to the client.
 const REPORTED: [&str; 9] = [
     "application_name",
     "client_encoding",
@@ -26,14 +26,14 @@ const REPORTED: [&str; 9] = [
     "timezone",
 ];
 
-/// Where a transaction block stands.
+/// The state of a transaction block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Transaction {
-    /// There is none.
+    /// No transaction is open.
     #[default]
     Idle,
     Open,
-    /// A statement in it has failed: it can only be ended.
+    /// A statement has failed, so the transaction can only be ended.
     Failed,
 }
 
@@ -41,15 +41,17 @@ pub(crate) enum Transaction {
 #[derive(Debug, Clone)]
 pub(crate) struct SqlSession {
     pub(crate) user: String,
-    /// The current database: where tables are that are named without one. It may be a source's name as well.
+    /// The current database, which is the default for unqualified table names. It may also be a
+    /// source's name.
     pub(crate) database: String,
-    /// All that were current, the latest first: the first of them that is a source is what statements are about.
+    /// Every database that has been current, most recent first. The first one that is a source is
+    /// the default source.
     databases: Vec<String>,
     pub(crate) transaction: Transaction,
     variables: BTreeMap<String, String>,
-    /// What the variable `timezone` names.
+    /// The zone named by the variable `timezone`.
     zone: Zone,
-    /// What the client said when it connected, for RESET.
+    /// The values at connection time, for RESET.
     initial: BTreeMap<String, String>,
     version: String,
 }
@@ -74,8 +76,9 @@ impl SqlSession {
         session
     }
 
-    /// A variable that the client set when it connected. What is not known is left out, as drivers set what they please. If this machine does not know the
-    /// time zone, the session stays in UTC, and reports that.
+    /// Sets a variable from the client's startup parameters. Unknown variables are ignored, because
+    /// drivers send arbitrary ones. If this machine does not know the time zone, the session stays
+    /// in UTC and reports that.
     pub(crate) fn start_with(&mut self, name: &str, value: &str) {
         let name = name.to_ascii_lowercase();
         if name == "timezone" {
@@ -90,7 +93,7 @@ impl SqlSession {
         }
     }
 
-    /// What a client is told of at the start, by the names that PostgreSQL has.
+    /// Returns the variables reported to the client at startup, under PostgreSQL's names.
     pub(crate) fn reported(&self) -> Vec<(&'static str, String)> {
         let mut reported = vec![("server_version", SERVER_VERSION.to_owned())];
         for name in REPORTED {
@@ -99,17 +102,17 @@ impl SqlSession {
         reported
     }
 
-    /// The value of a variable; empty if it is not known.
+    /// Returns a variable's value, or an empty string if it is unknown.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.variables.get(name).map_or("", String::as_str)
     }
 
-    /// Times without an offset are read in this zone, and all times are shown in it.
+    /// Returns the zone for parsing times without an offset and for displaying all times.
     pub(crate) fn zone(&self) -> &Zone {
         &self.zone
     }
 
-    /// Which of these names is that of the source which statements are about.
+    /// Returns the index of the session's default source in `names`.
     pub(super) fn source_among<'a>(
         &self,
         names: impl Iterator<Item = &'a str> + Clone,
@@ -118,15 +121,15 @@ impl SqlSession {
         databases.find_map(|database| names.clone().position(|name| name == database))
     }
 
-    /// Whether SHOW BACKUPS lists single backups by their ids, and not chains by their directories.
+    /// Returns whether SHOW BACKUPS lists individual backups by id instead of chains by directory.
     pub(super) fn lists_ids(&self) -> bool {
         is_on(self.get("use_backups_with_ids"))
     }
 
-    /// Sets a variable. If the client must be told: what.
+    /// Sets a variable. Returns its name and value if the client must be notified.
     ///
     /// # Errors
-    /// There is none of that name, or it cannot have that value.
+    /// If the variable does not exist or the value is invalid.
     pub(crate) fn set(
         &mut self,
         name: &str,
@@ -179,10 +182,10 @@ impl SqlSession {
         Ok(is_reported.then(|| (spelling(name), value.to_owned())))
     }
 
-    /// Sets a variable, or all, to what the session began with.
+    /// Resets one variable, or all, to the session's initial value.
     ///
     /// # Errors
-    /// There is none of that name.
+    /// If the variable does not exist.
     pub(crate) fn reset(&mut self, name: &str) -> Result<Vec<(&'static str, String)>, SqlError> {
         let names: Vec<String> = match name {
             "all" => VARIABLES.iter().map(ToString::to_string).collect(),
@@ -196,10 +199,10 @@ impl SqlSession {
         Ok(reported)
     }
 
-    /// The value of a variable.
+    /// Returns a variable's value.
     ///
     /// # Errors
-    /// There is none of that name.
+    /// If the variable does not exist.
     pub(crate) fn show(&self, name: &str) -> Result<&str, SqlError> {
         if let Some(value) = self.variables.get(name) {
             return Ok(value);
@@ -214,7 +217,7 @@ impl SqlSession {
         })
     }
 
-    /// What its statements know besides their rows.
+    /// Returns the context for evaluating this session's expressions.
     pub(crate) fn known<'a>(&'a self, now: Timestamp, parameters: &'a [Value]) -> EvalContext<'a> {
         EvalContext {
             parameters,
@@ -251,7 +254,7 @@ fn is_fixed(name: &str) -> bool {
     .contains(&name)
 }
 
-/// PostgreSQL's spelling, by which clients look for it.
+/// Returns PostgreSQL's spelling of a variable name, which clients expect.
 fn spelling(name: &str) -> &'static str {
     match name {
         "datestyle" => "DateStyle",

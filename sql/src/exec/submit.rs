@@ -30,7 +30,8 @@ impl Execution<'_> {
         self.finish("BACKUP", submitted, is_detached).await
     }
 
-    /// Shows a time with its offset, for the statement may have none.
+    /// Sends a notice with the time and its UTC offset, because the statement may not have
+    /// specified one.
     async fn tell_as_of(&self, as_of: &str) {
         if let Ok(AsOf::Time(time)) = as_of.parse() {
             let shown = self.session.zone().show(time);
@@ -44,8 +45,9 @@ impl Execution<'_> {
     ) -> Result<v1::SubmitBackupRequest, SqlError> {
         let options = &backup.options;
         one_encryption(options)?;
-        // Two options ask for what always is so: data of a locality goes to its own store only (`strict storage locality`), and the metrics tell of every
-        // schedule's backups (`updates_cluster_monitoring_metrics`).
+        // Two options request what always happens. A locality's data goes only to its own store
+        // (`strict storage locality`), and the metrics cover every schedule's backups
+        // (`updates_cluster_monitoring_metrics`).
         let source = self.source_to_read(backup.source.as_deref()).await?;
         let naming = Naming::of_kind(&source.kind);
         let (into, more_into) = self.stores(&backup.collection)?;
@@ -85,11 +87,12 @@ impl Execution<'_> {
         self.finish("RESTORE", submitted, is_detached).await
     }
 
-    /// Nobody waits to hear that the job has failed: what stands in its way is said before there is one.
+    /// Checks a detached restore for blocking findings before submitting it, because the user will
+    /// not see the job fail.
     async fn refuse_restore(&self, request: v1::SubmitRestoreRequest) -> Result<(), SqlError> {
         let answer = match self.api().check_restore(request).await {
             Ok(answer) => answer,
-            // Nothing can be looked at, or nobody is there who could look now: the job waits for them.
+            // The check is unsupported, or no worker can run it now. The job will wait for one.
             Err(fault) if fault.code == ErrorCode::Unsupported || fault.is_retryable() => {
                 return Ok(());
             }
@@ -132,8 +135,8 @@ impl Execution<'_> {
                 "functions come with the tables that need them, and where one cannot, it has to be made before",
             )],
         )?;
-        // That no view comes with single tables, and that localities are not compared, is how it always is: `skip_missing_views` and
-        // `skip_localities_check` ask for nothing else.
+        // `skip_missing_views` and `skip_localities_check` request what always happens. Views are
+        // never restored with individual tables, and localities are never compared.
         refuse_meaningless(options)?;
         let (from, more_from) = self.stores(&restore.collection)?;
         let subdir = self.text(&restore.subdir)?;
@@ -211,7 +214,8 @@ impl Execution<'_> {
         self.finish("VERIFY BACKUP", submitted, is_detached).await
     }
 
-    /// The end of the layer that is named, in any form of a time: SHOW BACKUP shows it in PostgreSQL's.
+    /// Returns the end of the named layer. Any time format is accepted, because SHOW BACKUP prints
+    /// PostgreSQL's.
     pub(super) fn layer_end(&self, verify: &Verify) -> Result<Option<String>, SqlError> {
         let layer = verify.layer.as_ref();
         let layer = layer.map(|layer| as_of_text("LAYER", &self.text(layer)?, &self.known()));
@@ -233,7 +237,8 @@ impl Execution<'_> {
         self.finish("COMPACT BACKUP", submitted, is_detached).await
     }
 
-    /// Whether nobody waits for the job. Inside of a transaction block somebody would wait for what COMMIT decides on.
+    /// Returns whether the job runs detached. Waiting is rejected inside a transaction block,
+    /// because it would wait for work that COMMIT has yet to confirm.
     pub(super) async fn detached(&self, what: &str, options: &Options) -> Result<bool, SqlError> {
         let is_detached = options.has("detached");
         if self.session.transaction == Transaction::Idle {
@@ -292,12 +297,12 @@ impl Execution<'_> {
         Ok(StatementResult::Rows { tag, rows })
     }
 
-    /// The target, with tables that are named without a database in the current one.
+    /// Returns the target. Unqualified table names resolve to the current database.
     pub(super) fn target(&self, targets: &Targets, naming: Naming) -> Result<v1::Target, SqlError> {
         wire_target(targets, naming, &self.session.database)
     }
 
-    /// The source that is named, or that the session is connected to, or the only one.
+    /// Returns the named source, or else the session's, or else the only one.
     pub(super) async fn source_to_read(&self, named: Option<&str>) -> Result<v1::Source, SqlError> {
         let mut sources = self.api().list_sources().await?.sources;
         if let Some(name) = named {
@@ -331,7 +336,7 @@ impl Execution<'_> {
         }
     }
 
-    /// The source that is named, or that the session is connected to. `None`: the one that was backed up.
+    /// Returns the named source, or else the session's. `None` means the source that was backed up.
     async fn source_to_write(&self, named: Option<&str>) -> Result<Option<v1::Source>, SqlError> {
         let sources = self.api().list_sources().await?.sources;
         match named {
@@ -344,7 +349,8 @@ impl Execution<'_> {
         }
     }
 
-    /// How the source that a chain is of names its tables. What is no longer registered is refused by the restore itself.
+    /// Returns the table naming scheme of a chain's source. If the source is no longer registered,
+    /// the restore itself rejects it.
     async fn naming_of_chain(&self, request: v1::ShowBackupRequest) -> Result<Naming, SqlError> {
         let shown = self.api().show_backup(request).await?;
         let name = shown.layers.into_iter().next().map(|layer| layer.source);
@@ -373,7 +379,7 @@ pub(super) fn find_source(sources: Vec<v1::Source>, name: &str) -> Result<v1::So
     })
 }
 
-/// Options about what there is not.
+/// Rejects options for features that Holdfast does not have.
 fn refuse_meaningless(options: &Options) -> Result<(), SqlError> {
     let refused = [
         ("remove_regions", "databases have no regions"),
@@ -390,7 +396,7 @@ fn refuse_meaningless(options: &Options) -> Result<(), SqlError> {
     }
 }
 
-/// Refuses options that do not fit together, before there is a job.
+/// Rejects conflicting options before a job is created.
 fn check_restore_options(restore: &Restore) -> Result<(), SqlError> {
     let options = &restore.options;
     let refuse = |what: &str| Err(SqlError::new(state::INVALID_PARAMETER_VALUE, what));
@@ -411,7 +417,7 @@ fn check_restore_options(restore: &Restore) -> Result<(), SqlError> {
     one_encryption(options)
 }
 
-/// A passphrase and KMS keys exclude each other.
+/// Checks that a passphrase and KMS keys are not both given.
 pub(super) fn one_encryption(options: &Options) -> Result<(), SqlError> {
     if options.has("kms") && options.has("encryption_passphrase") {
         return Err(SqlError::new(

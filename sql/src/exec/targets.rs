@@ -1,7 +1,7 @@
-//! What a backup or restore covers, in the words of the cluster.
+//! Converts the targets of a backup or restore to the cluster's format.
 //!
-//! In CockroachDB a table has three names, of which the schema may be left out and is then `public`. Sources of kind `mvcc` have no schemas, so there
-//! `public` is left out; PostgreSQL has, so there it is put in.
+//! In CockroachDB a table name has three parts, and the schema defaults to `public`. Sources of
+//! kind `mvcc` have no schemas, so `public` is removed for them. For PostgreSQL it is inserted.
 
 use holdfast_client::v1;
 
@@ -10,7 +10,7 @@ use crate::syntax::ast::{TablePattern, Targets};
 
 const PUBLIC: &str = "public";
 
-/// What a kind of source has.
+/// The table naming scheme of a kind of source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Naming {
     /// `database.table`
@@ -28,10 +28,11 @@ impl Naming {
     }
 }
 
-/// The target, as the cluster has it. Tables that are named without their database are in the current one.
+/// Converts targets to the cluster's format. Unqualified table names resolve to the current
+/// database.
 ///
 /// # Errors
-/// A name lacks its database.
+/// If a name has no database.
 pub(super) fn wire_target(
     targets: &Targets,
     naming: Naming,
@@ -56,7 +57,8 @@ pub(super) fn wire_target(
                 pattern
             };
             let patterns: Vec<TablePattern> = patterns.iter().map(in_current).collect();
-            // `db.*` covers what DATABASE covers, and is a pattern only where there are patterns.
+            // `db.*` is equivalent to DATABASE. It stays a pattern only for sources that support
+            // patterns.
             let whole = |pattern: &TablePattern| match pattern.parts.as_slice() {
                 [database] if pattern.is_all => Some(database.clone()),
                 _ => None,
@@ -109,10 +111,10 @@ fn table(pattern: &TablePattern, naming: Naming) -> Result<String, SqlError> {
     }
 }
 
-/// The new name of the only table that is restored, if it has one.
+/// Returns the new name of the single restored table, if it has one.
 ///
 /// # Errors
-/// Several tables are restored, and one of them under a new name.
+/// If one of several restored tables is renamed.
 pub(super) fn new_table_name(targets: &Targets) -> Result<String, SqlError> {
     let Targets::Tables(patterns) = targets else {
         return Ok(String::new());

@@ -1,4 +1,4 @@
-//! Statements against a cluster that remembers what it was asked.
+//! Runs statements against a fake cluster that records requests.
 
 mod access;
 mod connections;
@@ -41,7 +41,7 @@ impl Scene {
         }
     }
 
-    /// The answer, and the notices.
+    /// Runs a statement, and returns its result and notices.
     async fn run_with(
         &self,
         sql: &str,
@@ -88,7 +88,7 @@ impl Scene {
         self.run_with(sql, &[]).await.0.expect_err(sql)
     }
 
-    /// What the cluster was asked by a statement.
+    /// Returns the requests that a statement sent to the cluster.
     async fn asks(&self, sql: &str) -> String {
         let answer = self.run_with(sql, &[]).await.0;
         answer.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
@@ -274,7 +274,7 @@ async fn a_cancelled_wait_leaves_the_job_running_and_says_so() {
         Some("job 7 goes on in the background")
     );
     assert!(error.hint.unwrap_or_default().contains("CANCEL JOB 7"));
-    // Nobody asked the cluster to stop it.
+    // The job was not cancelled.
     assert!(!scene.cluster.asked().join("").contains("cancel"));
 }
 
@@ -295,7 +295,7 @@ async fn the_source_is_the_named_one_the_sessions_or_the_only_one() {
         scene.error("BACKUP OF SOURCE nowhere INTO 'u'").await.state,
         "42704"
     );
-    // A restore goes to what was backed up, which the cluster knows.
+    // A restore defaults to the source that was backed up, which the cluster knows.
     assert!(
         scene
             .asks("RESTORE FROM LATEST IN 'u'")

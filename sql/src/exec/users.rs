@@ -1,4 +1,4 @@
-//! Users: who may log in.
+//! Statements that manage the users who may log in.
 
 use holdfast_client::v1;
 

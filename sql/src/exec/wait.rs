@@ -9,10 +9,10 @@ use std::time::Duration;
 use super::{Execution, canceled};
 use crate::error::{SqlError, state};
 
-/// For how long `WHEN COMPLETE` waits, as in CockroachDB.
+/// The maximum wait of `WHEN COMPLETE`, as in CockroachDB.
 const MOST_PATIENCE: Duration = Duration::from_secs(24 * 3600);
 
-/// The state of a job; `None` of a newer release's.
+/// Returns a job's state, or `None` for a state from a newer release.
 pub(super) fn state_of(job: &Job) -> Option<JobState> {
     JobState::ALL
         .into_iter()
@@ -23,7 +23,7 @@ fn is_over(job: &Job) -> bool {
     state_of(job).is_some_and(JobState::is_terminal)
 }
 
-/// What is said to somebody who waits no more for a job.
+/// Adds a note to the error that the job continues in the background.
 fn goes_on(job: u64, error: SqlError) -> SqlError {
     error
         .detail(format!("job {job} goes on in the background"))
@@ -33,10 +33,11 @@ fn goes_on(job: u64, error: SqlError) -> SqlError {
 }
 
 impl Execution<'_> {
-    /// Waits for the success of a job that was just submitted.
+    /// Waits for a newly submitted job to succeed.
     ///
     /// # Errors
-    /// It failed, was cancelled or paused; or the wait ended though the job goes on, which the error says.
+    /// If the job fails, is cancelled or is paused. Also if the wait ends while the job continues,
+    /// which the error states.
     pub(super) async fn wait_for(&self, job: u64) -> Result<Job, SqlError> {
         let following = async {
             let mut stream = self.api().watch_job(job).await?;
@@ -76,13 +77,13 @@ impl Execution<'_> {
         if let Some(ended) = &self.executor.ended_jobs
             && is_over(&seen)
         {
-            // Nobody is there to be told when the receiver is gone.
+            // If the receiver is gone, the event is not needed.
             let _ = ended.try_send(seen.clone());
         }
         outcome(seen)
     }
 
-    /// A job when it is over.
+    /// Waits for a job to end, and returns it.
     pub(super) async fn wait_until_over(&self, job: u64) -> Result<Job, SqlError> {
         let following = async {
             let mut stream = self.api().watch_job(job).await?;
@@ -107,7 +108,7 @@ impl Execution<'_> {
     }
 }
 
-/// What a job came to.
+/// Converts a job's final state into a result.
 fn outcome(job: Job) -> Result<Job, SqlError> {
     let id = job.id;
     match state_of(&job) {

@@ -1,4 +1,4 @@
-//! Aggregates: one value for many rows.
+//! Aggregate functions.
 
 use std::cmp::Ordering;
 
@@ -8,13 +8,14 @@ use crate::error::{SqlError, state};
 use crate::rows::Value;
 use crate::syntax::expression::{Call, Expr};
 
-/// Whether an expression holds an aggregate.
+/// Returns whether an expression contains an aggregate.
 pub(super) fn holds_aggregate(expr: &Expr) -> bool {
     let is_one = matches!(expr, Expr::Call(call) if is_aggregate(&call.function));
     is_one || expr.parts().into_iter().any(holds_aggregate)
 }
 
-/// The aggregate of the values that its argument has; for `count(*)` any value for each row.
+/// Computes an aggregate over its argument's values. For `count(*)`, pass one arbitrary value per
+/// row.
 pub(super) fn aggregate(call: &Call, mut values: Vec<Value>) -> Result<Value, SqlError> {
     if !call.is_of_rows {
         values.retain(|value| !value.is_null());
@@ -66,7 +67,7 @@ fn sum(values: &[Value]) -> Result<Value, SqlError> {
     Ok(sum)
 }
 
-/// `bool_or` if `decided`, otherwise `bool_and`.
+/// Computes `bool_or` if `decided` is true, otherwise `bool_and`.
 fn all(values: &[Value], decided: bool) -> Result<Value, SqlError> {
     let mut result = Value::Null;
     for value in values {

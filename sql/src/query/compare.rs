@@ -1,4 +1,4 @@
-//! How values compare.
+//! Comparison of values.
 
 use std::cmp::Ordering;
 
@@ -8,7 +8,7 @@ use super::context::EvalContext;
 use crate::error::{SqlError, state};
 use crate::rows::{ColumnType, Value};
 
-/// The type of a value; `None` of NULL.
+/// Returns a value's type, or `None` for NULL.
 pub(super) fn type_of(value: &Value) -> Option<ColumnType> {
     match value {
         Value::Null => None,
@@ -23,7 +23,7 @@ pub(super) fn type_of(value: &Value) -> Option<ColumnType> {
     }
 }
 
-/// A type's name, for errors.
+/// Returns a type's name for error messages.
 pub(super) fn name_of(kind: ColumnType) -> &'static str {
     match kind {
         ColumnType::Bool => "bool",
@@ -37,14 +37,14 @@ pub(super) fn name_of(kind: ColumnType) -> &'static str {
     }
 }
 
-/// A text as a time, in the session's time zone.
+/// Parses text as a time in the session's time zone.
 pub(super) fn read_time(context: &EvalContext<'_>, text: &str) -> Result<Value, SqlError> {
     let time = context.zone.read(text, context.now)?;
     time.map(Value::Time)
         .ok_or_else(|| malformed(text, ColumnType::Time))
 }
 
-/// A text as a value of a type; times are read by [`read_time`].
+/// Parses text as a value of the given type. Use [`read_time`] for times.
 pub(super) fn read_as(text: &str, kind: ColumnType) -> Result<Value, SqlError> {
     let trimmed = text.trim();
     let value = match kind {
@@ -73,7 +73,8 @@ fn malformed(text: &str, kind: ColumnType) -> SqlError {
     )
 }
 
-/// Compares what stands in a statement; `None` if one of both is NULL. A text beside another type is read as that type.
+/// Compares two operands, or returns `None` if either is NULL. Text compared with another type is
+/// parsed as that type.
 pub(super) fn compare_typed(
     context: &EvalContext<'_>,
     left: &Value,
@@ -86,7 +87,8 @@ pub(super) fn compare_typed(
     }
 }
 
-/// Compares; `None` if one of both is NULL. A text beside another type than a time is read as that type.
+/// Compares two values, or returns `None` if either is NULL. Text compared with another type,
+/// except a time, is parsed as that type.
 fn compare(left: &Value, right: &Value) -> Result<Option<Ordering>, SqlError> {
     let (Some(left_type), Some(right_type)) = (type_of(left), type_of(right)) else {
         return Ok(None);
@@ -128,13 +130,13 @@ fn compare(left: &Value, right: &Value) -> Result<Option<Ordering>, SqlError> {
     Ok(Some(ordering))
 }
 
-/// An order of all values of one column, NULL last.
+/// Orders the values of one column, with NULL last.
 pub(super) fn order(left: &Value, right: &Value) -> Ordering {
     match (left.is_null(), right.is_null()) {
         (true, true) => Ordering::Equal,
         (true, false) => Ordering::Greater,
         (false, true) => Ordering::Less,
-        // Values of one column are of one type.
+        // All values of a column have the same type.
         (false, false) => compare(left, right)
             .ok()
             .flatten()

@@ -8,10 +8,11 @@ use crate::rows::Value;
 /// The values that an expression can use besides its rows.
 #[derive(Debug, Clone)]
 pub(crate) struct EvalContext<'a> {
-    /// The values of its placeholders.
+    /// The values of the statement's placeholders.
     pub(crate) parameters: &'a [Value],
     pub(crate) now: Timestamp,
-    /// The session's time zone. Times without an offset are read in it, and all times are shown in it.
+    /// The session's time zone. Times without an offset are read in it, and all times are shown in
+    /// it.
     pub(crate) zone: &'a Zone,
     pub(crate) user: &'a str,
     pub(crate) database: &'a str,

@@ -5,12 +5,11 @@ use crate::syntax::words::nearest;
 
 const AGGREGATES: [&str; 7] = ["avg", "bool_and", "bool_or", "count", "max", "min", "sum"];
 
-/// Whether a function is an aggregate.
 pub(super) fn is_aggregate(function: &str) -> bool {
     AGGREGATES.contains(&function)
 }
 
-/// Functions, for errors and suggestions.
+/// The function names, for errors and suggestions.
 const FUNCTIONS: [&str; 20] = [
     "abs",
     "avg",

@@ -1,4 +1,4 @@
-//! The types of what SELECT gives, before there are rows: clients ask for them before they ask for the rows.
+//! Infers the result types of a SELECT without rows. Clients request the types before the rows.
 
 use super::scalar::find_column;
 use crate::error::SqlError;
@@ -7,10 +7,10 @@ use crate::syntax::expression::{
     BinaryOperator, Call, Expr, Select, SelectItem, TypeName, UnaryOperator,
 };
 
-/// The columns of a SELECT over these.
+/// Returns the result columns of a SELECT over `columns`.
 ///
 /// # Errors
-/// It names a column that there is not.
+/// If it names a column that does not exist.
 pub(crate) fn columns_of_select(
     select: &Select,
     columns: &[Column],
@@ -29,7 +29,7 @@ pub(crate) fn columns_of_select(
     Ok(result)
 }
 
-/// The name that a column has when it is not said.
+/// Returns the default name of a result column.
 fn name_of(expr: &Expr) -> String {
     match expr {
         Expr::Column(column) => column.name.clone(),
@@ -43,7 +43,7 @@ fn name_of(expr: &Expr) -> String {
     }
 }
 
-/// The type of an expression over these columns.
+/// Returns the type of an expression over `columns`.
 pub(super) fn infer(
     expr: &Expr,
     columns: &[Column],
@@ -92,7 +92,7 @@ pub(super) fn infer(
             for part in expr.parts() {
                 of(part)?;
             }
-            // NULL has the type of the others.
+            // NULL takes the type of the other branches.
             let results = case.branches.iter().map(|(_, then)| then);
             let mut results = results.chain(&case.otherwise);
             match results.find(|result| **result != Expr::Null) {
@@ -136,7 +136,7 @@ fn infer_call(
         "avg" if first == Some(ColumnType::Interval) => ColumnType::Interval,
         "avg" => ColumnType::Float,
         "now" | "current_timestamp" | "statement_timestamp" | "clock_timestamp" => ColumnType::Time,
-        // A time without a zone is a text here.
+        // A time without a zone is represented as text.
         "timezone" if arguments.get(1) == Some(&ColumnType::Time) => ColumnType::Text,
         "timezone" => ColumnType::Time,
         "min" | "max" | "sum" | "abs" | "round" | "floor" | "ceil" | "coalesce" => {

@@ -4,7 +4,8 @@ use super::compare::mismatch;
 use crate::error::SqlError;
 use crate::rows::Value;
 
-/// `%` stands for any text, `_` for any character, and a backslash takes that from what follows.
+/// Matches a LIKE pattern. `%` matches any text, `_` matches any character, and a backslash escapes
+/// the next character.
 pub(super) fn like(value: &Value, pattern: &Value, ignores_case: bool) -> Result<bool, SqlError> {
     let (Value::Text(text), Value::Text(pattern)) = (value, pattern) else {
         return Err(mismatch("LIKE compares texts, not a value of type", value));
@@ -36,10 +37,10 @@ enum PatternToken {
     Char(char),
 }
 
-/// In time that grows with the product of both lengths, whatever the pattern.
+/// Matches in time proportional to the product of both lengths, for any pattern.
 fn matches_wild(text: &[char], pattern: &[PatternToken]) -> bool {
     let (mut at, mut place) = (0, 0);
-    // The last `%`, and how much of the text it has taken.
+    // The position of the last `%`, and how much of the text it has consumed.
     let mut last: Option<(usize, usize)> = None;
     while at < text.len() {
         match pattern.get(place) {
@@ -92,7 +93,7 @@ mod tests {
         ] {
             assert_eq!(matches(text, pattern), expected, "{text} {pattern}");
         }
-        // A pattern that takes others an age.
+        // A pattern that is extremely slow in naive matchers.
         assert!(!matches(
             &"a".repeat(2000),
             &format!("{}b", "%a".repeat(200))

@@ -1,4 +1,4 @@
-//! Expressions over one row.
+//! Evaluates expressions over one row.
 
 use std::cmp::Ordering;
 
@@ -25,7 +25,7 @@ pub(super) struct Row<'a> {
     pub(super) values: &'a [Value],
 }
 
-/// The value of an expression that names no columns.
+/// Evaluates an expression that refers to no columns.
 pub(crate) fn constant(context: &EvalContext<'_>, expr: &Expr) -> Result<Value, SqlError> {
     let row = Row {
         columns: &[],
@@ -35,7 +35,7 @@ pub(crate) fn constant(context: &EvalContext<'_>, expr: &Expr) -> Result<Value, 
     scalar(context, row, expr)
 }
 
-/// The place of a column.
+/// Returns the index of a column.
 pub(super) fn find_column(
     columns: &[Column],
     alias: Option<&str>,
@@ -67,7 +67,7 @@ pub(super) fn find_column(
     })
 }
 
-/// The value of an expression in a row.
+/// Evaluates an expression for a row.
 pub(super) fn scalar(
     context: &EvalContext<'_>,
     row: Row<'_>,
@@ -188,7 +188,7 @@ fn case(context: &EvalContext<'_>, row: Row<'_>, case: &Case) -> Result<Value, S
     }
 }
 
-/// `->` and `->>`.
+/// Evaluates `->` and `->>`.
 fn part(whole: &Value, place: &Value) -> Result<Option<serde_json::Value>, SqlError> {
     let (Value::Json(text) | Value::Text(text)) = whole else {
         return Err(mismatch("there is no operator -> for type", whole));
@@ -225,7 +225,7 @@ fn number(text: &str) -> Result<Value, SqlError> {
     }
 }
 
-/// The value of a placeholder.
+/// Returns the value of a placeholder.
 pub(crate) fn parameter(parameters: &[Value], number: u16) -> Result<Value, SqlError> {
     let value = parameters.get(usize::from(number).wrapping_sub(1));
     value.cloned().ok_or_else(|| {
@@ -236,7 +236,7 @@ pub(crate) fn parameter(parameters: &[Value], number: u16) -> Result<Value, SqlE
     })
 }
 
-/// A value as a truth value; `None` of NULL.
+/// Converts a value to a boolean, or `None` for NULL.
 pub(super) fn truth(value: Value) -> Result<Option<bool>, SqlError> {
     match value {
         Value::Null => Ok(None),
@@ -307,7 +307,7 @@ fn binary(
         Op::Plus | Op::Minus | Op::Times | Op::Divide | Op::Modulo => {
             arithmetic(operator, left, right)
         }
-        // Decided by the caller, where the right side need not be looked at.
+        // The caller evaluates these, so that it can short-circuit.
         Op::And | Op::Or => Ok(Value::Null),
     }
 }
@@ -316,7 +316,7 @@ fn arithmetic(operator: BinaryOperator, left: &Value, right: &Value) -> Result<V
     use BinaryOperator as Op;
     let checked = |result: Option<i64>| result.map(Value::Int).ok_or_else(out_of_range);
     match (operator, left, right) {
-        // A text beside a time is a time span.
+        // Text combined with a time is an interval.
         (Op::Plus | Op::Minus, Value::Time(_) | Value::Interval(_), Value::Text(text)) => {
             let right = read_as(text, ColumnType::Interval)?;
             arithmetic(operator, left, &right)
@@ -359,7 +359,7 @@ fn arithmetic(operator: BinaryOperator, left: &Value, right: &Value) -> Result<V
                 Op::Plus => left + right,
                 Op::Minus => left - right,
                 Op::Times => left * right,
-                // CockroachDB divides whole numbers so too.
+                // CockroachDB also divides integers this way.
                 Op::Divide => left / right,
                 _ => left % right,
             })),
@@ -388,7 +388,7 @@ fn moved(time: Timestamp, micros: i64) -> Result<Value, SqlError> {
         .map_err(|_| out_of_range())
 }
 
-/// A value as text.
+/// Formats a value as text.
 pub(super) fn show(zone: &Zone, value: &Value) -> String {
     match value {
         Value::Null => String::new(),
@@ -446,7 +446,7 @@ fn as_int(value: Value) -> Result<Value, SqlError> {
     }
 }
 
-/// A value as a whole number.
+/// Converts a value to an integer.
 pub(crate) fn to_int(value: Value) -> Result<i64, SqlError> {
     match as_int(value)? {
         Value::Int(number) => Ok(number),

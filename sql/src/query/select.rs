@@ -12,10 +12,10 @@ use crate::error::{SqlError, state};
 use crate::rows::{Column, Rows, Value};
 use crate::syntax::expression::{Expr, Order, Select, SelectItem};
 
-/// The columns of `VALUES (…), (…)`: of the type that the first value has.
+/// Returns the columns of `VALUES (…), (…)`. Each has the type of its first value.
 ///
 /// # Errors
-/// The rows are of different lengths.
+/// If the rows differ in length.
 pub(crate) fn columns_of_values(
     context: &EvalContext<'_>,
     rows: &[Vec<Expr>],
@@ -26,7 +26,7 @@ pub(crate) fn columns_of_values(
     }
     let mut columns = Vec::new();
     for (index, expr) in rows.first().into_iter().flatten().enumerate() {
-        // A parameter that is known tells more than its placeholder.
+        // A bound parameter has a more precise type than its placeholder.
         let value = super::scalar::constant(context, expr).ok();
         let kind = match value.as_ref().and_then(super::compare::type_of) {
             Some(kind) => kind,
@@ -37,10 +37,10 @@ pub(crate) fn columns_of_values(
     Ok(columns)
 }
 
-/// `VALUES (…), (…)`.
+/// Evaluates `VALUES (…), (…)`.
 ///
 /// # Errors
-/// The rows are of different lengths, or cannot be computed.
+/// If the rows differ in length or cannot be evaluated.
 pub(crate) fn values(context: &EvalContext<'_>, rows: &[Vec<Expr>]) -> Result<Rows, SqlError> {
     let mut result = Rows::new(columns_of_values(context, rows)?);
     for row in rows {
@@ -52,10 +52,10 @@ pub(crate) fn values(context: &EvalContext<'_>, rows: &[Vec<Expr>]) -> Result<Ro
     Ok(result)
 }
 
-/// The rows of a SELECT over rows; without FROM over one row that has no columns.
+/// Evaluates a SELECT over `from`. Without FROM, the input is one row with no columns.
 ///
 /// # Errors
-/// Something in it cannot be computed.
+/// If an expression cannot be evaluated.
 pub(crate) fn evaluate(
     context: &EvalContext<'_>,
     select: &Select,
@@ -137,7 +137,7 @@ struct Scope<'a> {
     alias: Option<&'a str>,
 }
 
-/// Rows that give one row together; without aggregates it is one.
+/// The input rows for one result row. Without aggregates, there is exactly one.
 struct RowGroup<'a> {
     rows: Vec<&'a Vec<Value>>,
     is_aggregated: bool,
@@ -202,7 +202,7 @@ impl<'a> Scope<'a> {
         Ok(groups.into_iter().map(|(_, group)| group).collect())
     }
 
-    /// `1` in GROUP BY and ORDER BY is the first item.
+    /// Resolves a position in GROUP BY or ORDER BY. `1` is the first item.
     fn positional<'s>(&self, select: &'s Select, expr: &'s Expr) -> Result<&'s Expr, SqlError> {
         let Expr::Number(number) = expr else {
             return Ok(expr);
@@ -244,7 +244,8 @@ impl<'a> Scope<'a> {
         Ok(row)
     }
 
-    /// The value of an expression for a group: aggregates over its rows, everything else must be what it is grouped by.
+    /// Evaluates an expression for a group. Aggregates range over its rows, and everything else
+    /// must be a grouping key.
     fn of_group(
         &self,
         select: &Select,
@@ -280,7 +281,7 @@ impl<'a> Scope<'a> {
                 aggregate(call, values)
             }
             _ => {
-                // What an aggregate is part of is computed over the aggregates' values.
+                // Evaluate the aggregates first, then the enclosing expression.
                 let mut expr = expr.clone();
                 let mut parts = expr.parts_mut();
                 if parts.is_empty() {
@@ -304,7 +305,7 @@ impl<'a> Scope<'a> {
     ) -> Result<Vec<Value>, SqlError> {
         let mut keys = Vec::new();
         for by in &select.order_by {
-            // The name of a result column comes first, as in PostgreSQL.
+            // A result column's name takes precedence, as in PostgreSQL.
             let named = match &by.expr {
                 Expr::Column(column) if column.table.is_none() => columns
                     .iter()
@@ -355,7 +356,7 @@ fn ungrouped(expr: &Expr) -> SqlError {
     )
 }
 
-/// Whether an expression names no column and no aggregate.
+/// Returns whether an expression contains no column and no aggregate.
 fn expr_is_constant(expr: &Expr) -> bool {
     let varies = match expr {
         Expr::Column(_) => true,
@@ -365,7 +366,7 @@ fn expr_is_constant(expr: &Expr) -> bool {
     !varies && expr.parts().into_iter().all(expr_is_constant)
 }
 
-/// A value as an expression.
+/// Converts a value to an expression.
 fn literal(value: Value) -> Result<Expr, SqlError> {
     use crate::syntax::expression::TypeName;
     let cast = |text: String, kind| Expr::Cast(Box::new(Expr::Text(text)), kind);

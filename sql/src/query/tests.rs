@@ -11,7 +11,7 @@ use crate::syntax::parse;
 use holdfast_client::Zone;
 use holdfast_types::Timestamp;
 
-/// Jobs as a list of them has them, in small.
+/// Returns a small version of the job list.
 fn jobs() -> Rows {
     let mut rows = Rows::new(columns(&[
         ("job_id", Int),
@@ -58,7 +58,7 @@ fn run_with(sql: &str, parameters: &[Value]) -> Result<Rows, SqlError> {
                 &from.clone().map_or_else(Vec::new, |rows| rows.columns),
             )?;
             let rows = evaluate(&context, &select, from)?;
-            // What clients are told before is what comes.
+            // The types announced to clients must match the actual ones.
             assert_eq!(rows.columns, inferred, "{sql}");
             for row in &rows.rows {
                 for (value, column) in row.iter().zip(&rows.columns) {

@@ -1,4 +1,4 @@
-//! The certificate that sessions are encrypted with.
+//! The server's TLS certificate.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,25 +12,26 @@ use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// How old what is known of the files may be.
+/// The maximum age of the cached file contents.
 const FRESH: Duration = Duration::from_secs(10);
-/// PostgreSQL's name for its protocol among those that a client can ask for in the handshake.
+/// PostgreSQL's ALPN protocol name.
 pub(super) const PROTOCOL: &[u8] = b"postgresql";
 
-/// Where the certificate and its key are.
+/// The paths of the certificate and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The certificate, as PEM, with those that lead to its authority after it.
+    /// The PEM certificate, followed by the intermediates that lead to its authority.
     pub certificate: String,
-    /// Its private key, as PEM, without a password.
+    /// The PEM private key, without a password.
     pub key: String,
 }
 
-/// What a handshake takes.
+/// The data needed for a TLS handshake.
 #[derive(Clone)]
 pub(super) struct Identity {
     pub(super) config: Arc<ServerConfig>,
-    /// The digest of the certificate by which passwords are bound to the channel; `None` if none is defined for its signature.
+    /// The certificate's digest for channel binding, or `None` if its signature algorithm defines
+    /// none.
     pub(super) end_point: Option<Arc<[u8]>>,
 }
 
@@ -63,7 +64,8 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// The files, and what they held when they were read last. They are looked at again every few seconds while clients connect, so that a renewed certificate needs no restart.
+/// The certificate files and their cached contents. They are rechecked every few seconds while
+/// clients connect, so a renewed certificate needs no restart.
 #[derive(Debug)]
 pub(super) struct Certificate {
     files: CertificateFiles,
@@ -77,7 +79,7 @@ struct CachedIdentity {
     identity: Identity,
     /// The digest of both files.
     mark: Vec<u8>,
-    /// When they were looked at, on the monotonic clock; `None` if that shall be done now.
+    /// The monotonic time of the last check. `None` forces a check now.
     looked: Option<Duration>,
 }
 
@@ -85,7 +87,7 @@ impl Certificate {
     /// Reads the files.
     ///
     /// # Errors
-    /// One of them cannot be read, or holds something else, or they do not belong together.
+    /// If a file is unreadable or invalid, or the key does not match the certificate.
     pub(super) async fn read(env: &Env, files: CertificateFiles) -> Result<Self, Fault> {
         let (mark, identity) = read(env, files.clone(), Vec::new()).await?;
         let identity = identity.ok_or_else(|| unusable(&files.certificate, "it is empty"))?;
@@ -105,7 +107,7 @@ impl Certificate {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the files hold now. While they hold nothing that can be used, what they held before is.
+    /// Returns the current identity. While the files are unusable, returns the previous one.
     pub(super) async fn identity(&self) -> Identity {
         let now = self.env.clock.monotonic();
         let before = {
@@ -134,7 +136,7 @@ impl Certificate {
     }
 }
 
-/// The digest of both files, and what they hold unless that is what `before` was the digest of.
+/// Returns the digest of both files, and their parsed contents unless the digest equals `before`.
 async fn read(
     env: &Env,
     files: CertificateFiles,
@@ -265,7 +267,7 @@ mod tests {
             assert!(fault.message.contains(&format!("file {named}")), "{fault}");
             assert!(!fault.message.contains("BEGIN"), "{fault}");
         }
-        // As Windows saves texts.
+        // Add a byte order mark and CRLF line endings, as Windows does.
         let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
         for (certificate, key) in [
             (windows(&certificate), windows(&key)),

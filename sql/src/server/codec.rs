@@ -1,7 +1,8 @@
-//! Bytes to messages, and back.
+//! Encodes and decodes protocol messages.
 //!
-//! The messages are `pgwire`'s. Its reader believes the lengths in a message and panics where they lie, and lets a message be as long as a gigabyte. So
-//! messages are cut out here, bounded, and a reader that panics has met a message that breaks the protocol.
+//! The message types come from `pgwire`. Its decoder trusts the lengths inside a message, panics if
+//! they are wrong, and accepts messages of up to a gigabyte. This module therefore frames and
+//! limits messages itself, and treats a decoder panic as a protocol violation.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,13 +18,13 @@ use tokio_util::codec::{Decoder, Encoder};
 
 use crate::error::{SqlError, state};
 
-/// The longest message: what a statement and its parameters may be long.
+/// The maximum message length, which limits a statement and its parameters.
 pub(super) const MAX_MESSAGE: usize = 1 << 20;
-/// The longest message of somebody who has not been let in.
+/// The maximum message length before login.
 const MAX_STARTUP: usize = 10_000;
-/// The shortest one: its length, and a code.
+/// The minimum startup message length: a length and a code.
 const MIN_STARTUP: usize = 8;
-/// What a handshake of TLS begins with: as a part of a length it would be far too long.
+/// The first byte of a TLS handshake. A length that began with it would be far too large.
 const HANDSHAKE: u8 = 0x16;
 
 /// Why no message could be read.
@@ -31,9 +32,10 @@ const HANDSHAKE: u8 = 0x16;
 pub(super) enum WireError {
     /// The connection is broken.
     Io,
-    /// A handshake of TLS that was not asked for: the client begins with it, as with `sslnegotiation=direct` of libpq.
+    /// The client started with a TLS handshake without requesting it, as with libpq's
+    /// `sslnegotiation=direct`.
     Handshake,
-    /// The client does not keep to the protocol, or to the bounds. It is told.
+    /// The client violated the protocol or a limit. It receives this error.
     Broken(SqlError),
 }
 
@@ -46,9 +48,9 @@ impl From<io::Error> for WireError {
 /// The codec of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Codec {
-    /// Whether the client has said who it is: from then on messages have a type.
+    /// Whether the startup message has arrived. Later messages have a type byte.
     pub(super) is_started: bool,
-    /// Whether it was let in: until then messages are short.
+    /// Whether the client has logged in. Until then, messages must be short.
     pub(super) is_admitted: bool,
 }
 
@@ -113,7 +115,7 @@ fn read(mut message: BytesMut, is_started: bool) -> Result<PgWireFrontendMessage
             let request = SslNegotiationMetaMessage::PostgresGss(GssEncRequest::new());
             return Ok(PgWireFrontendMessage::SslNegotiation(request));
         }
-        // Newer protocols have longer keys, of which none was given to anybody.
+        // Newer protocol versions have longer keys, but this server never issues those.
         if CancelRequest::is_cancel_request_packet(&message) && message.len() != 16 {
             return Err(broken("invalid length of cancel request packet"));
         }
@@ -134,7 +136,8 @@ impl Encoder<PgWireBackendMessage> for Codec {
         message: PgWireBackendMessage,
         target: &mut BytesMut,
     ) -> Result<(), WireError> {
-        // Only a message beyond a bound of the protocol cannot be written: the connection is of no use then.
+        // Encoding fails only for a message that exceeds a protocol limit. The connection is then
+        // unusable.
         message.encode(target).map_err(|_| WireError::Io)
     }
 }

@@ -1,4 +1,4 @@
-//! Rows as messages.
+//! Encodes rows as protocol messages.
 
 use bytes::{BufMut, BytesMut};
 use holdfast_client::Zone;
@@ -11,20 +11,21 @@ use crate::error::{SqlError, state};
 use crate::rows::{Column, ColumnType, Value};
 use crate::times::show_interval;
 
-/// In which format a client wants each column.
+/// The format that a client requested for each column.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Formats(Vec<i16>);
 
 impl Formats {
-    /// From what Bind says: nothing is text, one is for all.
+    /// Takes the format codes from Bind. No code means text, and a single code applies to all
+    /// columns.
     pub(super) fn new(codes: Vec<i16>) -> Self {
         Self(codes)
     }
 
-    /// Whether they fit so many columns.
+    /// Checks the formats against the number of columns.
     ///
     /// # Errors
-    /// They are of another number, or no formats.
+    /// If the count differs or a code is invalid.
     pub(super) fn check(&self, columns: usize) -> Result<(), SqlError> {
         let fits = self.0.len() <= 1 || self.0.len() == columns;
         if !fits || self.0.iter().any(|code| !matches!(code, 0 | 1)) {
@@ -48,7 +49,7 @@ impl Formats {
     }
 }
 
-/// A type's number, and its length if all its values have one.
+/// Returns a type's OID, and its length if that is fixed.
 fn type_of(kind: ColumnType) -> (u32, i16) {
     match kind {
         ColumnType::Bool => (oid::BOOL, 1),
@@ -62,7 +63,7 @@ fn type_of(kind: ColumnType) -> (u32, i16) {
     }
 }
 
-/// What a client is told of the columns.
+/// Builds the row description message.
 pub(super) fn description(columns: &[Column], formats: &Formats) -> RowDescription {
     let fields = columns.iter().enumerate().map(|(index, column)| {
         let (type_id, size) = type_of(column.kind);
@@ -72,10 +73,10 @@ pub(super) fn description(columns: &[Column], formats: &Formats) -> RowDescripti
     RowDescription::new(fields.collect())
 }
 
-/// A row as a message, with times as in this zone.
+/// Encodes a row, showing times in `zone`.
 ///
 /// # Errors
-/// A value is not of its column's type.
+/// If a value does not match its column's type.
 pub(super) fn row(
     zone: &Zone,
     columns: &[Column],
@@ -121,7 +122,7 @@ fn text(zone: &Zone, value: &Value) -> String {
     }
 }
 
-/// `{a,"b c"}`
+/// Formats an array literal such as `{a,"b c"}`.
 fn array(texts: &[String]) -> String {
     let quoted = texts.iter().map(|text| {
         let is_plain = !text.is_empty()
@@ -161,7 +162,7 @@ fn binary(
         }
         (ColumnType::Interval, Value::Interval(micros)) => {
             data.put_i64(*micros);
-            // No days and no months: all of it is in the microseconds.
+            // Days and months are zero, because the microseconds hold the whole interval.
             data.put_i32(0);
             data.put_i32(0);
         }

@@ -17,16 +17,16 @@ use super::scram::{BOUND, Exchange, PLAIN, ScramError};
 use super::wire::{ConnectionLost, Wire};
 use crate::error::{SqlError, state};
 
-/// Bytes of a nonce, as in PostgreSQL.
+/// The nonce length in bytes, as in PostgreSQL.
 const NONCE: usize = 18;
 /// The user name with which a client announces a token as its password, unless a user has it.
 const TOKEN_USER: &str = "token";
 
-/// Why a client is not let in.
+/// The reason why a login failed.
 pub(super) enum LoginError {
-    /// It is told.
+    /// An error to send to the client.
     Told(SqlError),
-    /// It has gone.
+    /// The connection was lost.
     Lost,
 }
 
@@ -46,7 +46,7 @@ impl From<WireError> for LoginError {
     fn from(error: WireError) -> Self {
         match error {
             WireError::Broken(error) => Self::Told(error),
-            // What is no message of the protocol, and no handshake that was waited for, is not answered.
+            // Do not reply to unreadable input or an unexpected handshake.
             WireError::Io | WireError::Handshake => Self::Lost,
         }
     }
@@ -199,7 +199,7 @@ async fn ask(wire: &mut Wire, question: Authentication) -> Result<(), LoginError
     Ok(wire.flush().await?)
 }
 
-/// The body of the client's next message.
+/// Reads the body of the client's next message.
 async fn answer(wire: &mut Wire) -> Result<Bytes, LoginError> {
     match wire.next().await {
         Some(Ok(PgWireFrontendMessage::PasswordMessageFamily(PasswordMessageFamily::Raw(
@@ -215,7 +215,7 @@ async fn answer(wire: &mut Wire) -> Result<Bytes, LoginError> {
     }
 }
 
-/// The mechanism that a client has chosen, and its first message.
+/// Parses the client's chosen mechanism and its first message.
 fn first(mut body: Bytes) -> Result<(String, Bytes), SqlError> {
     let malformed = || SqlError::new(state::PROTOCOL_VIOLATION, "malformed SASL initial response");
     let end = body.iter().position(|byte| *byte == 0);
@@ -248,7 +248,7 @@ mod tests {
             b"SCRAM-SHA-256\0",
             b"SCRAM-SHA-256\0\0\0\0\x04abc",
             b"SCRAM-SHA-256\0\0\0\0\x02abc",
-            // A client may leave the message out; no client of this mechanism does.
+            // The protocol lets a client omit the message, but no client of this mechanism does.
             b"SCRAM-SHA-256\0\xff\xff\xff\xff",
             b"\xff\0\0\0\0\x01a",
         ] {

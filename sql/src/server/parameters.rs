@@ -1,4 +1,4 @@
-//! The values of placeholders, as clients send them.
+//! Decodes the placeholder values that clients send.
 
 use bytes::Bytes;
 use holdfast_types::Timestamp;
@@ -8,7 +8,7 @@ use crate::error::{SqlError, state};
 use crate::query::EvalContext;
 use crate::rows::Value;
 
-/// PostgreSQL's numbers of types.
+/// PostgreSQL's type OIDs.
 pub(super) mod oid {
     pub(crate) const BOOL: u32 = 16;
     pub(crate) const INT8: u32 = 20;
@@ -29,10 +29,10 @@ pub(super) mod oid {
     pub(crate) const JSONB: u32 = 3802;
 }
 
-/// Microseconds from 1970, from which times are counted here, to 2000, from which they are counted there.
+/// The microseconds from our epoch (1970) to PostgreSQL's (2000).
 pub(super) const EPOCH: i64 = 946_684_800_000_000;
 
-/// Reads a value; `number` counts from 1.
+/// Decodes a value. `number` counts from 1.
 pub(super) fn read(
     known: &EvalContext<'_>,
     number: usize,
@@ -70,12 +70,13 @@ fn read_text(known: &EvalContext<'_>, type_id: u32, bytes: &[u8]) -> Option<Valu
         oid::INT2 | oid::INT4 | oid::INT8 => Value::Int(trimmed.parse().ok()?),
         oid::FLOAT4 | oid::FLOAT8 => Value::Float(trimmed.parse().ok()?),
         oid::TIMESTAMP | oid::TIMESTAMPTZ => read_time(known, trimmed)?,
-        // Everything else is a text that is read where it is needed; a decimal so keeps all its digits.
+        // Keep everything else as text and parse it on use. This way a decimal keeps all its
+        // digits.
         _ => Value::text(text),
     })
 }
 
-/// A time, in the session's time zone.
+/// Parses a time in the session's time zone.
 fn read_time(known: &EvalContext<'_>, text: &str) -> Option<Value> {
     let time = known.zone.read(text, known.now).ok()?;
     time.map(Value::Time)
@@ -93,7 +94,7 @@ fn read_binary(known: &EvalContext<'_>, type_id: u32, bytes: &[u8]) -> Option<Va
             let micros = types::timestamp_from_sql(bytes).ok()?.checked_add(EPOCH)?;
             let time = Timestamp::from_micros(u64::try_from(micros).ok()?);
             match type_id {
-                // What a clock shows, and no instant.
+                // This is a local wall-clock time, not an instant.
                 oid::TIMESTAMP => read_time(known, time.to_string().trim_end_matches('Z'))?,
                 _ => Value::Time(time),
             }
@@ -138,7 +139,7 @@ mod tests {
                 &0i64.to_be_bytes()[..],
                 Value::Time(Timestamp::from_micros(946_684_800_000_000)),
             ),
-            // An hour earlier: it is what a clock in Berlin shows.
+            // One hour earlier, because the value is Berlin local time.
             (
                 oid::TIMESTAMP,
                 true,

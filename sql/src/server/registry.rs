@@ -1,4 +1,4 @@
-//! Which session a request to cancel is for.
+//! Routes cancel requests to sessions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use holdfast_env::Entropy;
 use tokio_util::sync::CancellationToken;
 
-/// The sessions that statements can be cancelled in.
+/// The sessions whose statements can be cancelled.
 #[derive(Debug)]
 pub(super) struct Registry {
     entropy: Arc<dyn Entropy>,
@@ -30,9 +30,9 @@ struct RegistryEntry {
 #[derive(Debug)]
 pub(super) struct Registration {
     registry: Arc<super::ServerContext>,
-    /// What the client names it by.
+    /// The id that the client uses to name the session.
     pub(super) number: i32,
-    /// What only the client knows.
+    /// The secret that only the client knows.
     pub(super) secret: i32,
     statement: Arc<Mutex<CancellationToken>>,
 }
@@ -45,7 +45,7 @@ impl Drop for Registration {
 }
 
 impl Registration {
-    /// A new statement begins: what cancels it.
+    /// Starts a new statement and returns its cancellation token.
     pub(super) fn begin(&self) -> CancellationToken {
         let token = CancellationToken::new();
         let mut present = self
@@ -69,7 +69,7 @@ impl Registry {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a session in.
+    /// Registers a session.
     pub(super) fn enter(shared: &Arc<super::ServerContext>) -> Registration {
         let registry = &shared.registry;
         let mut bytes = [0; 4];
@@ -98,7 +98,8 @@ impl Registry {
         }
     }
 
-    /// Cancels the statement of a session, if the secret is its. Nobody is told whether it was.
+    /// Cancels a session's statement if the secret matches. The requester does not learn whether it
+    /// did.
     pub(super) fn cancel(&self, number: i32, secret: Option<i32>) {
         let sessions = self.lock();
         if let Some(entry) = sessions.known.get(&number)

@@ -1,6 +1,8 @@
-//! SCRAM-SHA-256 on the server's side (RFC 5802, RFC 7677), as PostgreSQL speaks it. Pure: messages in, messages out.
+//! The server side of SCRAM-SHA-256 (RFC 5802, RFC 7677), as PostgreSQL implements it. It is pure
+//! and performs no I/O.
 //!
-//! The user's name in the client's message is ignored: the one that the session was begun with counts. Messages with extensions that must be understood are refused.
+//! The user name in the client's message is ignored in favour of the one from the startup message.
+//! Messages with mandatory extensions are rejected.
 
 use aws_lc_rs::{constant_time, digest, hmac};
 use base64::Engine;
@@ -9,34 +11,34 @@ use holdfast_client::Credential;
 
 use crate::error::{SqlError, state};
 
-/// The mechanism.
+/// The mechanism without channel binding.
 pub(super) const PLAIN: &str = "SCRAM-SHA-256";
-/// The mechanism that binds the password to the encrypted channel.
+/// The mechanism with channel binding.
 pub(super) const BOUND: &str = "SCRAM-SHA-256-PLUS";
-/// The only kind of channel binding that PostgreSQL's clients know.
+/// The only channel binding type that PostgreSQL clients support.
 const END_POINT: &str = "p=tls-server-end-point";
-/// The longest nonce of a client, in bytes; libpq's has 24.
+/// The maximum length of a client nonce, in bytes. libpq uses 24.
 const MAX_NONCE: usize = 256;
 
 /// Why a SCRAM exchange failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ScramError {
-    /// The password is wrong, or there is no such user. Nobody is told which.
+    /// The password is wrong or the user does not exist. The two cases are never distinguished.
     WrongPassword,
-    /// The messages are not those of the mechanism.
+    /// The messages violate the mechanism.
     Broken(SqlError),
 }
 
-/// A log-in of which the first message has come.
+/// A login after the client's first message.
 pub(super) struct Exchange {
     credential: Credential,
-    /// What the client said first, without its header.
+    /// The client's first message, without its header.
     client_first: String,
-    /// What it was answered.
+    /// The server's first message.
     server_first: String,
-    /// Its nonce and ours.
+    /// The client's nonce followed by ours.
     nonce: String,
-    /// How its last message must repeat its header and the channel.
+    /// The header and channel binding data that the client's final message must repeat.
     channel: String,
 }
 
@@ -46,7 +48,7 @@ fn broken(detail: &str) -> ScramError {
     )
 }
 
-/// The value of `a=value`.
+/// Returns the value of an attribute `a=value`.
 fn value(attribute: Option<&str>, name: char) -> Result<&str, ScramError> {
     let missing = || broken(&format!("attribute \"{name}\" is missing"));
     let rest = attribute.and_then(|text| text.strip_prefix(name));
@@ -62,8 +64,9 @@ fn text(message: &[u8]) -> Result<&str, ScramError> {
 }
 
 impl Exchange {
-    /// Takes the client's first message, for a mechanism that was offered. `end_point` is the digest of the certificate, if the channel can be bound; `nonce` is fresh, and of
-    /// characters that can be printed, without commas.
+    /// Processes the client's first message, for a mechanism that was offered. `end_point` is the
+    /// certificate's digest if channel binding is available. `nonce` must be fresh and printable,
+    /// without commas.
     pub(super) fn begin(
         credential: Credential,
         mechanism: &str,
@@ -81,7 +84,7 @@ impl Exchange {
         match (mechanism, flag, end_point) {
             (BOUND, END_POINT, Some(digest)) => channel.extend_from_slice(digest),
             (PLAIN, "n", _) | (PLAIN, "y", None) => {}
-            // Somebody in between has taken the other mechanism from the list.
+            // A man in the middle removed the channel binding mechanism from the list.
             (PLAIN, "y", Some(_)) => {
                 return Err(ScramError::Broken(
                     SqlError::new(
@@ -127,12 +130,12 @@ impl Exchange {
         })
     }
 
-    /// What the client is answered.
+    /// Returns the server's first message.
     pub(super) fn server_first(&self) -> &str {
         &self.server_first
     }
 
-    /// Takes the client's last message, and gives the proof that the server has the verifier.
+    /// Processes the client's final message. Returns the proof that the server has the verifier.
     pub(super) fn finish(self, message: &[u8]) -> Result<String, ScramError> {
         let message = text(message)?;
         let (bare, proof) = message
@@ -179,7 +182,7 @@ mod tests {
     use postgres_protocol::authentication::sasl::{ChannelBinding, ScramSha256};
     use proptest::prelude::*;
 
-    /// PostgreSQL's own verifier of the password `secret`.
+    /// Returns PostgreSQL's own verifier for the password `secret`.
     fn credential(exists: bool) -> Credential {
         let text = "SCRAM-SHA-256$4096:AQIDBAUGBwgJCgsMDQ4PEA==$8rrDg00OqaiWXJ7p+sCgHEIaBSHY89ZJl3mfIsf32oY=:05L1f+yZbiN8O0AnO40Og85NNRhvzTS57naKRWCcsIA=";
         Credential {
@@ -188,7 +191,7 @@ mod tests {
         }
     }
 
-    /// A whole log-in of the client of rust-postgres.
+    /// Runs a complete login with the rust-postgres client.
     fn play(
         password: &str,
         exists: bool,
@@ -233,17 +236,17 @@ mod tests {
         let bound = |digest: &[u8]| ChannelBinding::tls_server_end_point(digest.to_vec());
         let here: Option<&[u8]> = Some(b"digest");
         assert_eq!(play("secret", true, BOUND, bound(b"digest"), here), Ok(()));
-        // Somebody in between has another certificate.
+        // A man in the middle presents another certificate.
         let error = play("secret", true, BOUND, bound(b"another"), here);
         assert!(matches!(error, Err(ScramError::Broken(_))), "{error:?}");
-        // Somebody in between has hidden that the channel can be bound.
+        // A man in the middle hides that channel binding is available.
         let hidden = ChannelBinding::unrequested();
         let error = play("secret", true, PLAIN, hidden, here);
         match error {
             Err(ScramError::Broken(error)) => assert_eq!(error.state, "28000"),
             other => panic!("{other:?}"),
         }
-        // A client that cannot bind it may come in without.
+        // A client without channel binding support may still log in.
         let cannot = ChannelBinding::unsupported();
         assert_eq!(play("secret", true, PLAIN, cannot, here), Ok(()));
         // A mechanism that was not offered.

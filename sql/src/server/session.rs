@@ -1,4 +1,4 @@
-//! A session: statements in, results out, one after the other.
+//! Runs a session's statements one at a time and sends their results.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -26,18 +26,18 @@ use crate::rows::{Column, Rows, Value};
 use crate::syntax::ast::Statement;
 use crate::syntax::parse;
 
-/// Messages that are read ahead while a statement runs, to notice that the client has gone.
+/// The maximum number of messages read ahead during a statement, to detect a disconnect.
 const READ_AHEAD: usize = 32;
-/// Prepared statements, and portals, of a session.
+/// The maximum number of prepared statements, and of portals, per session.
 const MAX_NAMED: usize = 1000;
-/// Notices that wait to be sent.
+/// The capacity of the notice queue.
 const NOTICES: usize = 16;
 
 /// Why a client's message was not handled.
 enum SessionError {
-    /// The client is told.
+    /// An error to send to the client.
     Sql(SqlError),
-    /// Nobody is there to be told.
+    /// The connection was lost.
     Lost,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct ClientConnection {
     ahead: VecDeque<PgWireFrontendMessage>,
     prepared: HashMap<String, PreparedStatement>,
     portals: HashMap<String, Portal>,
-    /// After an error everything up to the next Sync is passed over.
+    /// Whether messages are skipped until the next Sync, after an error.
     skips: bool,
 }
 
@@ -85,7 +85,7 @@ impl ClientConnection {
         }
     }
 
-    /// Serves until the client or the server ends it.
+    /// Serves the session until the client or the server ends it.
     pub(super) async fn run(mut self) {
         while let Some(message) = self.next().await {
             if matches!(message, PgWireFrontendMessage::Terminate(_)) {
@@ -142,7 +142,7 @@ impl ClientConnection {
             Message::Execute(message) => self.execute(&message).await,
             Message::Close(message) => self.close(&message).await,
             Message::Flush(_) => self.wire.flush().await.map_err(SessionError::from),
-            // What was meant for a COPY that has failed.
+            // Ignore leftover messages of a failed COPY.
             Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_) => Ok(()),
             _ => {
                 let error = SqlError::new(state::PROTOCOL_VIOLATION, "unexpected message");
@@ -160,7 +160,7 @@ impl ClientConnection {
         }
     }
 
-    /// Tells of an error; a transaction block has failed by it.
+    /// Sends an error and marks an open transaction block as failed.
     async fn failed(&mut self, error: SqlError) -> SendResult {
         if self.session.transaction == Transaction::Open {
             self.session.transaction = Transaction::Failed;
@@ -176,7 +176,7 @@ impl ClientConnection {
         }
     }
 
-    /// All statements of a text, up to the first that fails.
+    /// Runs the statements in `sql`, stopping at the first failure.
     async fn simple_query(&mut self, sql: &str) -> SendResult {
         self.portals.remove("");
         match self.statements(sql).await {
@@ -214,7 +214,7 @@ impl ClientConnection {
         Ok(())
     }
 
-    /// Sends at most so many rows; whether there are more.
+    /// Sends at most `most` rows. Returns whether any remain.
     async fn send_rows(
         &mut self,
         sending: &mut PendingRows,
@@ -245,7 +245,7 @@ impl ClientConnection {
         if self.prepared.len() >= MAX_NAMED && !name.is_empty() {
             return Err(too_many("prepared statements").into());
         }
-        // What the unnamed one was before is gone, also if this one fails.
+        // The previous unnamed statement is dropped even if this one fails.
         self.prepared.remove(&name);
         let prepared = PreparedStatement::read(message)?;
         self.prepared.insert(name, prepared);
@@ -377,7 +377,7 @@ impl ClientConnection {
         Ok(self.wire.feed(complete).await?)
     }
 
-    /// Performs a statement.
+    /// Executes a statement.
     async fn perform(
         &mut self,
         statement: &Statement,
@@ -405,7 +405,8 @@ impl ClientConnection {
         Ok(done.answer)
     }
 
-    /// Performs what the cluster is asked for, sends notices meanwhile, and notices when the client goes or waits no more.
+    /// Executes a statement on the cluster. Meanwhile it forwards notices and watches for a
+    /// disconnect or cancellation.
     async fn run_on_cluster(
         &mut self,
         statement: &Statement,
@@ -444,7 +445,7 @@ impl ClientConnection {
                 }
                 read = wire.next(), if ahead.len() < READ_AHEAD => match read {
                     Some(Ok(message)) => ahead.push_back(message),
-                    // The client has gone. A job that was submitted goes on.
+                    // The client has disconnected. A submitted job keeps running.
                     Some(Err(_)) | None => return Err(SessionError::Lost),
                 },
             }

@@ -1,4 +1,4 @@
-//! How a session begins: encryption, requests to cancel, and who may come in.
+//! Session startup: encryption, cancel requests and admission.
 
 use std::sync::Arc;
 
@@ -19,20 +19,21 @@ use super::wire::{ConnectionLost, Wire};
 use crate::error::{SqlError, state};
 use crate::exec::{Executor, SqlSession};
 
-/// Requests for encryption on one connection: of the two kinds, the one declined and the other granted or declined.
+/// The maximum number of encryption requests per connection. Of the two kinds, one is declined and
+/// the other is granted or declined.
 const MAX_REQUESTS: usize = 2;
 
-/// A session that may begin.
+/// An admitted session that is ready to run.
 pub(super) struct NewSession {
     pub(super) session: SqlSession,
     /// Runs statements with the rights of the session's caller.
     pub(super) executor: Executor,
     pub(super) registration: Registration,
-    /// One of the sessions that may be there at once.
+    /// Counts the session against the concurrency limit.
     pub(super) permit: OwnedSemaphorePermit,
 }
 
-/// Reads who the client is and answers; `None` if the connection is over.
+/// Reads the startup message and logs the client in. Returns `None` if the connection has ended.
 pub(super) async fn start(
     wire: &mut Wire,
     shared: &Arc<ServerContext>,
@@ -71,7 +72,7 @@ async fn read(wire: &mut Wire, shared: &ServerContext) -> Option<Startup> {
     }
 }
 
-/// Goes on until the client has said who it is.
+/// Handles negotiation messages until the startup message arrives.
 async fn hear(wire: &mut Wire, shared: &ServerContext) -> Result<Startup, LoginError> {
     for _ in 0..=MAX_REQUESTS {
         let identity = match wire.identity() {
@@ -155,7 +156,7 @@ async fn admit(
     Ok((session, Executor::new(api, shared.env.clone()), permit))
 }
 
-/// `-c name=value` and `--name=value`, as in PGOPTIONS.
+/// Applies `-c name=value` and `--name=value`, as in PGOPTIONS.
 fn options(session: &mut SqlSession, text: &str) {
     let mut words = text.split_whitespace();
     while let Some(word) = words.next() {

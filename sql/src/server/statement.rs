@@ -13,9 +13,9 @@ use crate::syntax::{parse, placeholders};
 /// A prepared statement.
 #[derive(Debug, Clone)]
 pub(super) struct PreparedStatement {
-    /// `None`: an empty text.
+    /// `None` for an empty query.
     pub(super) statement: Option<Statement>,
-    /// The types of its placeholders; those that the client left open are texts.
+    /// The types of its placeholders. Unspecified ones are text.
     pub(super) types: Vec<u32>,
 }
 
@@ -41,7 +41,7 @@ impl PreparedStatement {
         })
     }
 
-    /// Fills its placeholders in. What the session knows says how times are read.
+    /// Binds values to the placeholders. `known` determines how times are parsed.
     pub(super) fn bind(&self, message: &Bind, known: &EvalContext<'_>) -> Result<Portal, SqlError> {
         let formats = &message.parameter_format_codes;
         let count = message.parameters.len();
@@ -84,7 +84,7 @@ impl PreparedStatement {
     }
 }
 
-/// A statement with its values, and what of its rows is still to be sent.
+/// A bound statement and its unsent rows.
 #[derive(Debug)]
 pub(super) struct Portal {
     pub(super) statement: Option<Statement>,
@@ -110,6 +110,6 @@ pub(super) struct PendingRows {
     pub(super) tag: &'static str,
     pub(super) columns: Vec<Column>,
     pub(super) rows: std::vec::IntoIter<Vec<Value>>,
-    /// Rows since the last `Execute`.
+    /// The number of rows sent since the last `Execute`.
     pub(super) sent: usize,
 }

@@ -1,4 +1,4 @@
-//! Sessions on real sockets, with a real client on the other side; and bytes that no client would send.
+//! Tests sessions on real sockets, with a real client and with bytes that no client would send.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use super::{Access, SqlOptions, SqlServer};
 use crate::exec::fake::FakeCluster;
 use users::FakeUsers;
 
-/// Everybody from this machine.
+/// Trusts every client on this machine.
 const TRUSTING: Access = Access {
     trusts_loopback: true,
     allows_plaintext: false,
@@ -64,7 +64,7 @@ impl Scene {
         connection.expect("it listens").socket
     }
 
-    /// A client, and the notices that it gets.
+    /// Connects a client, and returns it with a channel of its notices.
     async fn connect(
         &self,
     ) -> Result<(Client, tokio::sync::mpsc::Receiver<String>), tokio_postgres::Error> {
@@ -167,7 +167,7 @@ async fn a_text_of_many_statements_ends_at_the_first_error() {
         .expect_err("an error");
     assert_eq!(code(&error), "22P02");
     assert!(scene.cluster.asked().is_empty());
-    // Nothing of a text is done that is not a text of statements as a whole.
+    // Nothing runs unless the whole text parses.
     let error = client
         .simple_query("DROP HOLD 1; SHOW JBOS")
         .await
@@ -265,7 +265,7 @@ async fn a_request_to_cancel_ends_the_wait_and_not_the_job() {
     let error = error.as_db_error().expect("of the server");
     assert_eq!(error.code().code(), "57014");
     assert_eq!(error.detail(), Some("job 7 goes on in the background"));
-    // The session goes on too, and a timeout does the same.
+    // The session survives too. A timeout behaves the same way.
     client
         .batch_execute("SET statement_timeout = '50ms'")
         .await
@@ -403,7 +403,7 @@ fn startup(parameters: &[(&str, &str)], version: i32) -> BytesMut {
     message
 }
 
-/// Everything that the server says until it closes the connection.
+/// Reads everything that the server sends until it closes the connection.
 async fn read_to_end(mut socket: Box<dyn Socket>) -> String {
     let mut bytes = Vec::new();
     let reading = socket.read_to_end(&mut bytes);
@@ -442,7 +442,7 @@ async fn clients_that_break_the_protocol_are_told_and_left() {
         (b"Q\0\0\0\x03".to_vec(), "08P01"),
         ([b"Q".as_slice(), &too_long].concat(), "54000"),
         (b"?\0\0\0\x04".to_vec(), "08P01"),
-        // A Bind whose lengths lie.
+        // A Bind message with wrong lengths.
         (
             b"B\0\0\0\x10\0\0\0\0\0\x01\x7f\xff\xff\xff\0\0".to_vec(),
             "08P01",
@@ -472,7 +472,7 @@ async fn clients_that_break_the_protocol_are_told_and_left() {
         let said = read_to_end(socket).await;
         assert!(said.contains("FATAL") && said.contains(code), "{said}");
     }
-    // And all others are served on.
+    // Other clients are still served.
     scene
         .client()
         .await
@@ -506,7 +506,7 @@ async fn errors_of_the_extended_protocol_skip_to_the_next_sync() {
 proptest! {
     #[test]
     fn no_bytes_break_the_codec(is_started: bool, bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in proptest::sample::select(b"QPBDECSHXdcfp".to_vec())) {
-        // A frame that is long as it says, with anything in it.
+        // A frame with a correct length and arbitrary contents.
         let mut framed = BytesMut::new();
         if is_started {
             framed.put_u8(kind);
@@ -516,7 +516,7 @@ proptest! {
         let length = framed.len();
         let mut codec = Codec { is_started, is_admitted: is_started };
         match codec.decode(&mut framed) {
-            // Exactly the frame was taken.
+            // Exactly one frame was consumed.
             Ok(Some(_)) => prop_assert!(framed.is_empty(), "{length}"),
             Ok(None) => prop_assert!(false, "the frame was whole"),
             Err(WireError::Broken(error)) => prop_assert_eq!(error.state.len(), 5),

@@ -1,4 +1,4 @@
-//! For how long a statement may run.
+//! Statement timeouts.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use holdfast_types::parse_interval;
 
 use crate::exec;
 
-/// The session's `statement_timeout`: milliseconds, or with a unit. What cannot be read is none.
+/// Returns the session's `statement_timeout`, given in milliseconds or with a unit. An invalid
+/// value means no timeout.
 pub(super) fn statement_timeout(session: &exec::SqlSession) -> Option<Duration> {
     let text = session.get("statement_timeout");
     let millis = match text.parse::<u64>() {

@@ -1,4 +1,4 @@
-//! The socket of a session, message by message.
+//! Reads and writes protocol messages on a session's socket.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::codec::{Codec, WireError};
 use crate::error::{SqlError, state};
 use crate::exec::Notice;
 
-/// How grave an error is.
+/// The severity of an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Severity {
     /// The statement failed.
@@ -27,16 +27,16 @@ pub(super) enum Severity {
     Fatal,
 }
 
-/// A connection.
+/// A client connection.
 pub(super) struct Wire {
     framed: Framed<Box<dyn Socket>, Codec>,
-    /// What it is encrypted with.
+    /// The TLS identity, if the connection is encrypted.
     identity: Option<Identity>,
     /// What the client proved in the TLS handshake.
     client: holdfast_env::Identity,
 }
 
-/// The connection is of no use any more.
+/// The connection is no longer usable.
 #[derive(Debug)]
 pub(super) struct ConnectionLost;
 
@@ -52,7 +52,7 @@ impl Wire {
         }
     }
 
-    /// What the connection is encrypted with; `None` if it is not.
+    /// Returns the TLS identity, or `None` if the connection is not encrypted.
     pub(super) fn identity(&self) -> Option<&Identity> {
         self.identity.as_ref()
     }
@@ -62,9 +62,9 @@ impl Wire {
         &self.client
     }
 
-    /// Encrypts the connection, after the client was told that it will be.
+    /// Encrypts the connection after the client's TLS request was accepted.
     pub(super) async fn encrypt(&mut self, identity: Identity) -> Result<(), WireError> {
-        // What came in clear after the request was perhaps put there by somebody in between.
+        // A man in the middle may have injected any cleartext that followed the request.
         if !self.framed.read_buffer().is_empty() {
             return Err(WireError::Broken(SqlError::new(
                 state::PROTOCOL_VIOLATION,
@@ -75,7 +75,8 @@ impl Wire {
         self.handshake(clear, identity).await.map(drop)
     }
 
-    /// Encrypts the connection with the handshake that the client has begun with. It must have said that it means this protocol, for nothing else did.
+    /// Encrypts a connection whose client started directly with the handshake. The client must name
+    /// this protocol through ALPN, because nothing else identifies it.
     pub(super) async fn encrypt_at_once(&mut self, identity: Identity) -> Result<(), WireError> {
         let read = self.framed.read_buffer_mut().split().freeze();
         let (reader, writer) = tokio::io::split(self.take());
@@ -89,7 +90,7 @@ impl Wire {
         }
     }
 
-    /// Encrypts a stream; whether the client has named the protocol.
+    /// Performs the TLS handshake. Returns whether the client named the protocol.
     async fn handshake(
         &mut self,
         clear: Box<dyn Socket>,
@@ -114,27 +115,27 @@ impl Wire {
         std::mem::replace(&mut self.framed, framed).into_inner()
     }
 
-    /// The client has said who it is: from now on messages have a type.
+    /// Records that the startup message has arrived. Later messages have a type byte.
     pub(super) fn started(&mut self) {
         self.framed.codec_mut().is_started = true;
     }
 
-    /// The client was let in: from now on messages can be long.
+    /// Records that the client has logged in, which allows long messages.
     pub(super) fn admitted(&mut self) {
         self.framed.codec_mut().is_admitted = true;
     }
 
-    /// The next message; `None` if there is none any more. Cancel-safe.
+    /// Returns the next message, or `None` at the end of the stream. Cancel-safe.
     pub(super) async fn next(&mut self) -> Option<Result<PgWireFrontendMessage, WireError>> {
         self.framed.next().await
     }
 
-    /// Puts a message into the buffer; a full one is sent.
+    /// Buffers a message, and sends the buffer if it is full.
     pub(super) async fn feed(&mut self, message: PgWireBackendMessage) -> SendResult {
         self.framed.feed(message).await.map_err(|_| ConnectionLost)
     }
 
-    /// Sends what is in the buffer.
+    /// Sends the buffered messages.
     pub(super) async fn flush(&mut self) -> SendResult {
         self.framed.flush().await.map_err(|_| ConnectionLost)
     }
@@ -153,9 +154,9 @@ impl Wire {
             .await
     }
 
-    /// The last words of a session.
+    /// Sends the error that ends a session.
     pub(super) async fn fatal(&mut self, error: SqlError) {
-        // Who does not listen needs no farewell.
+        // Ignore failures, because the client may already be gone.
         if self.error(Severity::Fatal, error).await.is_ok() {
             let _ = self.flush().await;
         }
@@ -190,7 +191,7 @@ impl Wire {
         .await
     }
 
-    /// Says that another statement can come, and sends everything.
+    /// Sends `ReadyForQuery` and flushes.
     pub(super) async fn ready(&mut self, status: TransactionStatus) -> SendResult {
         let ready = ReadyForQuery::new(status);
         self.feed(PgWireBackendMessage::ReadyForQuery(ready))

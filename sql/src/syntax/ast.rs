@@ -1,4 +1,4 @@
-//! Statements.
+//! The syntax tree of statements.
 
 use holdfast_types::Role;
 
@@ -27,7 +27,7 @@ pub(crate) enum Statement {
     ShowSchedules(ShowSchedules),
     /// `SHOW SCHEDULE id`
     ShowSchedule(Expr),
-    /// `SHOW CREATE SCHEDULE id`, or of all.
+    /// `SHOW CREATE SCHEDULE id`, or all schedules if `None`.
     ShowCreateSchedules(Option<Expr>),
     ControlSchedules {
         verb: ScheduleVerb,
@@ -36,9 +36,9 @@ pub(crate) enum Statement {
     CreateConnection(CreateConnection),
     AlterConnection(AlterConnection),
     DropConnection(Str),
-    /// `SHOW EXTERNAL CONNECTION name`, or all.
+    /// `SHOW EXTERNAL CONNECTION name`, or all connections if `None`.
     ShowConnections(Option<Str>),
-    /// `SHOW CREATE EXTERNAL CONNECTION name`, or of all.
+    /// `SHOW CREATE EXTERNAL CONNECTION name`, or all connections if `None`.
     ShowCreateConnections(Option<Str>),
     CheckConnection {
         name: Str,
@@ -50,7 +50,7 @@ pub(crate) enum Statement {
         name: String,
         if_exists: bool,
     },
-    /// `SHOW SOURCE name`, or all.
+    /// `SHOW SOURCE name`, or all sources if `None`.
     ShowSources(Option<String>),
     ShowCreateSource(String),
     CheckSource {
@@ -69,7 +69,7 @@ pub(crate) enum Statement {
         name: String,
         value: Expr,
     },
-    /// `SHOW CLUSTER SETTING name`, or all.
+    /// `SHOW CLUSTER SETTING name`, or all settings if `None`.
     ShowClusterSettings(Option<String>),
     CreateUser(User),
     AlterUser(User),
@@ -107,38 +107,38 @@ pub(crate) enum Statement {
     Commit,
     Rollback,
     Discard,
-    /// `DEALLOCATE name`, or all.
+    /// `DEALLOCATE name`, or all statements if `None`.
     Deallocate(Option<String>),
     Query(Query),
     Explain(Box<Statement>),
 }
 
-/// A table, or all of something: `db.t`, `db.schema.t`, `db.*`, `*`.
+/// A table name or wildcard: `db.t`, `db.schema.t`, `db.*`, `*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TablePattern {
-    /// Outermost first; empty for `*`.
+    /// The name parts, outermost first. Empty for `*`.
     pub(crate) parts: Vec<String>,
     /// Whether it ends in `*`.
     pub(crate) is_all: bool,
-    /// Restores only: its new name.
+    /// The table's new name, for restores only.
     pub(crate) rename: Option<String>,
 }
 
-/// What a backup or restore covers.
+/// The objects that a backup or restore covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Targets {
     /// The whole source.
     All,
     Tables(Vec<TablePattern>),
     Databases(Vec<String>),
-    /// Restores only: `SYSTEM USERS`.
+    /// `SYSTEM USERS`, for restores only.
     SystemUsers,
 }
 
 /// Where a backup goes in its collection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum IntoClause {
-    /// A new full.
+    /// A new full backup.
     Full,
     /// An incremental on the newest full.
     Latest,
@@ -162,7 +162,7 @@ pub(crate) struct Restore {
     pub(crate) subdir: Str,
     pub(crate) collection: Vec<Str>,
     pub(crate) as_of: Option<Expr>,
-    /// Where to.
+    /// The source to restore into.
     pub(crate) source: Option<String>,
     pub(crate) options: Options,
 }
@@ -171,12 +171,12 @@ pub(crate) struct Restore {
 pub(crate) struct Verify {
     pub(crate) subdir: Str,
     pub(crate) collection: Vec<Str>,
-    /// Only the layer that ends then.
+    /// The end time of the only layer to verify.
     pub(crate) layer: Option<Str>,
     pub(crate) options: Options,
 }
 
-/// COMPACT BACKUP: the incrementals of a chain become one more layer.
+/// COMPACT BACKUP, which merges a chain's incrementals into one additional layer.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Compact {
     pub(crate) subdir: Str,
@@ -184,15 +184,15 @@ pub(crate) struct Compact {
     pub(crate) options: Options,
 }
 
-/// EXPIRE BACKUPS: at least one of the two rules is there.
+/// EXPIRE BACKUPS. At least one of the two rules is set.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Expire {
     pub(crate) collection: Vec<Str>,
     /// An age or a time.
     pub(crate) older_than: Option<Str>,
-    /// How many fulls stay.
+    /// The number of full backups to keep.
     pub(crate) keep_fulls: Option<Expr>,
-    /// Whether nothing is to be removed.
+    /// Whether to report only, without removing anything.
     pub(crate) is_dry_run: bool,
     pub(crate) options: Options,
 }
@@ -202,12 +202,12 @@ pub(crate) struct ShowBackups {
     pub(crate) collection: Vec<Str>,
     pub(crate) newer_than: Option<Expr>,
     pub(crate) older_than: Option<Expr>,
-    /// Single backups by their ids, whatever the session lists.
+    /// Whether to list individual backups by id, regardless of the session setting.
     pub(crate) has_index: bool,
     pub(crate) has_revision_start: bool,
 }
 
-/// What SHOW BACKUP shows of a chain.
+/// The view of a chain that SHOW BACKUP shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BackupDetail {
     Contents,
@@ -233,14 +233,14 @@ pub(crate) struct AlterBackup {
     pub(crate) old_kms: Vec<Str>,
 }
 
-/// Which jobs.
+/// A selection of jobs.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum JobSet {
-    /// Those whose ids a query gives.
+    /// The jobs whose ids a query returns.
     Query(Query),
-    /// Those of the schedules whose ids a query gives.
+    /// The jobs of the schedules whose ids a query returns.
     ForSchedules(Query),
-    /// All of a kind.
+    /// All jobs of a type.
     All(JobType),
 }
 
@@ -269,7 +269,7 @@ impl JobType {
 pub(crate) struct ShowJobs {
     pub(crate) is_automatic: bool,
     pub(crate) when_complete: bool,
-    /// `None`: the usual list.
+    /// `None` selects the default list.
     pub(crate) jobs: Option<JobSet>,
     pub(crate) options: Options,
 }
@@ -298,7 +298,7 @@ pub(crate) struct ControlJobs {
     pub(crate) reason: Option<Str>,
 }
 
-/// How often a full backup is made.
+/// How often a full backup is taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FullCadence {
     Always,
@@ -321,10 +321,10 @@ pub(crate) struct CreateSchedule {
     pub(crate) schedule_options: Vec<ScheduleOption>,
 }
 
-/// What names a schedule.
+/// A reference to a schedule.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum ScheduleName {
-    /// Its digits.
+    /// The digits of its id.
     Id(String),
     Label(Str),
 }
@@ -370,7 +370,7 @@ impl ScheduleVerb {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShowSchedules {
-    /// Only running, or only paused ones.
+    /// Restricts the list to running or to paused schedules.
     pub(crate) state: Option<ScheduleState>,
     pub(crate) is_for_backup: bool,
 }
@@ -391,7 +391,7 @@ pub(crate) struct CreateConnection {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AlterConnection {
     pub(crate) if_exists: bool,
-    /// It is made if there is none.
+    /// Whether to create the connection if it does not exist.
     pub(crate) if_not_exists: bool,
     pub(crate) name: Str,
     pub(crate) uri: Str,
@@ -409,7 +409,7 @@ pub(crate) struct Member {
 pub(crate) struct CreateSource {
     pub(crate) if_not_exists: bool,
     pub(crate) name: String,
-    /// What the addresses of its members are, if `None`.
+    /// `None` infers the kind from the members' addresses.
     pub(crate) kind: Option<String>,
     pub(crate) members: Vec<Member>,
 }
@@ -423,7 +423,7 @@ pub(crate) struct AlterSource {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct User {
     pub(crate) name: String,
-    /// Of CREATE.
+    /// Used only by CREATE.
     pub(crate) if_not_exists: bool,
     pub(crate) password: Option<Str>,
 }

@@ -2,10 +2,10 @@
 
 use super::ast::Statement;
 
-/// A text, or the placeholder of one.
+/// A string or its placeholder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Str {
-    /// As it was written. A bare word is one too.
+    /// A literal as written. A bare word also counts as one.
     Literal(String),
     /// `$1`
     Placeholder(u16),
@@ -16,7 +16,7 @@ pub(crate) enum Str {
 pub(crate) enum Expr {
     Null,
     Bool(bool),
-    /// As it was written, without sign.
+    /// An unsigned number as written.
     Number(String),
     Text(String),
     Placeholder(u16),
@@ -47,7 +47,7 @@ pub(crate) enum Expr {
 }
 
 impl Expr {
-    /// What it is made of.
+    /// Returns the direct subexpressions.
     pub(crate) fn parts(&self) -> Vec<&Self> {
         match self {
             Self::Call(call) => call.arguments.iter().collect(),
@@ -71,7 +71,7 @@ impl Expr {
         }
     }
 
-    /// The same, to be changed.
+    /// Returns the direct subexpressions mutably.
     pub(crate) fn parts_mut(&mut self) -> Vec<&mut Self> {
         match self {
             Self::Call(call) => call.arguments.iter_mut().collect(),
@@ -100,20 +100,20 @@ impl Expr {
 /// `CASE [operand] WHEN … THEN … [ELSE …] END`
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Case {
-    /// What is compared with what follows each WHEN; without, those are conditions.
+    /// The value compared with each WHEN expression. Without it, those are conditions.
     pub(crate) operand: Option<Expr>,
     pub(crate) branches: Vec<(Expr, Expr)>,
     pub(crate) otherwise: Option<Expr>,
 }
 
-/// A column's name, and its table's, if that was said.
+/// A column name, optionally qualified by its table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ColumnName {
     pub(crate) table: Option<String>,
     pub(crate) name: String,
 }
 
-/// A call of a function.
+/// A function call.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Call {
     pub(crate) function: String,
@@ -149,9 +149,9 @@ pub(crate) enum BinaryOperator {
     Times,
     Divide,
     Modulo,
-    /// `->`: a part of a JSON value.
+    /// `->`, which extracts part of a JSON value.
     Part,
-    /// `->>`: the same as text.
+    /// `->>`, which extracts part of a JSON value as text.
     PartAsText,
 }
 
@@ -207,7 +207,7 @@ impl BinaryOperator {
     }
 }
 
-/// What a value can be made into.
+/// The target type of a cast.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TypeName {
     Int,
@@ -219,7 +219,7 @@ pub(crate) enum TypeName {
 }
 
 impl TypeName {
-    /// Every type, and the names that it goes by; the first is printed.
+    /// Every type with its accepted names. The first name is the one printed.
     pub(crate) const ALL: [(Self, &'static [&'static str]); 6] = [
         (
             Self::Int,
@@ -246,7 +246,7 @@ impl TypeName {
     }
 }
 
-/// Rows: `SELECT …` or `VALUES …`.
+/// A query: `SELECT …` or `VALUES …`.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Query {
     Select(Box<Select>),
@@ -273,21 +273,21 @@ pub(crate) enum SelectItem {
     Expr { expr: Expr, alias: Option<String> },
 }
 
-/// What follows FROM.
+/// A FROM clause.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct FromClause {
     pub(crate) rows: RowSource,
     pub(crate) alias: Option<String>,
 }
 
-/// Where rows come from.
+/// The source of a query's rows.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum RowSource {
     /// `[SHOW JOBS]`
     Statement(Box<Statement>),
     /// `(SELECT …)`
     Query(Query),
-    /// A name of WITH.
+    /// A name defined by WITH.
     Named(String),
 }
 
@@ -295,6 +295,6 @@ pub(crate) enum RowSource {
 pub(crate) struct Order {
     pub(crate) expr: Expr,
     pub(crate) is_descending: bool,
-    /// `None`: as usual, last when ascending.
+    /// `None` selects the default, which puts nulls last in ascending order.
     pub(crate) nulls_first: Option<bool>,
 }

@@ -1,6 +1,8 @@
-//! Generated statements and texts: what is printed is read back as the same, and nothing breaks the parser.
+//! Property tests on generated statements and text. A printed statement must parse back to itself,
+//! and no input may crash the parser.
 //!
-//! Strategies are boxed: their types are so large otherwise that an unoptimised build overflows its stack.
+//! Strategies are boxed, because their types are otherwise large enough to overflow the stack in an
+//! unoptimised build.
 
 use proptest::collection::vec;
 use proptest::option::of;
@@ -42,7 +44,7 @@ fn schedule_name() -> BoxedStrategy<ScheduleName> {
     .boxed()
 }
 
-/// Subdirectories: LATEST is one word however it is written.
+/// Generates subdirectories, normalising the case of LATEST.
 fn subdir() -> BoxedStrategy<Str> {
     text()
         .prop_map(|text| match text {
@@ -546,7 +548,7 @@ proptest! {
         let text = StatementDisplay(&statement, Secrets::Shown).to_string();
         let read = parse(&text);
         prop_assert_eq!(read, Ok(vec![statement.clone()]), "{}", text);
-        // Without its secrets it is a statement still.
+        // The statement must still parse with its secrets hidden.
         let hidden = StatementDisplay(&statement, Secrets::Hidden).to_string();
         prop_assert!(parse(&hidden).is_ok(), "{}", hidden);
     }

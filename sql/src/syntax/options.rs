@@ -1,4 +1,5 @@
-//! Options: `WITH a, b = 'x'`. One table for each statement says which there are, what they take, and in which order they are printed.
+//! Options such as `WITH a, b = 'x'`. Each statement has a table that defines its options, their
+//! value kinds and their print order.
 
 use holdfast_types::{JobKind, JobOption, ValueKind};
 use std::collections::BTreeMap;
@@ -6,69 +7,69 @@ use std::sync::LazyLock;
 
 use super::expression::Str;
 
-/// What an option takes.
+/// The kind of value that an option takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OptionKind {
-    /// Nothing.
+    /// No value.
     Flag,
-    /// Nothing, `= TRUE`, or `= FALSE`, which is as if it were not there.
+    /// No value, `= TRUE`, or `= FALSE`, which is the same as omitting the option.
     Switch,
-    /// A truth value, which may be left out.
+    /// An optional boolean value.
     Bool,
-    /// A text.
+    /// A string.
     Text,
-    /// A text that is not shown.
+    /// A string that is hidden when printed.
     Secret,
-    /// A URI or several. They are not shown.
+    /// One or more URIs, which are hidden when printed.
     Uris,
-    /// A text or several.
+    /// One or more strings.
     Texts,
 }
 
-/// One option.
+/// The definition of one option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OptionSpec {
-    /// Its words, as they are printed.
+    /// The option's name as printed. It may have several words.
     pub(crate) name: &'static str,
     pub(crate) kind: OptionKind,
 }
 
-/// What can no longer, or never could, be said here.
+/// An option that was removed or never supported.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct NoOption {
     pub(crate) name: &'static str,
-    /// Why not, and what to do instead.
+    /// The reason, and what to do instead.
     pub(crate) why: &'static str,
 }
 
-/// The options of a statement, in the order in which they are printed.
+/// The options of a statement, in print order.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct OptionTable {
     pub(crate) options: &'static [OptionSpec],
-    /// Other words for the same: from, to.
+    /// Pairs of alias and canonical name.
     pub(crate) aliases: &'static [(&'static str, &'static str)],
     pub(crate) refused: &'static [NoOption],
 }
 
-/// What an option was given.
+/// The value given for an option.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum OptionValue {
-    /// Of a flag or switch: that it is there.
+    /// A flag or switch that is present.
     On,
-    /// Of a truth value.
+    /// A boolean.
     Bool(Truth),
-    /// Of a text or secret.
+    /// A string or secret.
     Text(Str),
-    /// Of URIs.
+    /// A list of URIs.
     Uris(Vec<Str>),
-    /// Of several texts.
+    /// A list of strings.
     Texts(Vec<Str>),
 }
 
-/// A truth value, or the placeholder of one.
+/// A boolean or its placeholder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Truth {
-    /// As it was written.
+    /// A literal boolean.
     Value(bool),
     /// `$1`
     Placeholder(u16),
@@ -78,12 +79,12 @@ pub(crate) enum Truth {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Options {
     pub(crate) table: &'static OptionTable,
-    /// By their place in the table.
+    /// The values, keyed by the option's index in the table.
     pub(crate) given: BTreeMap<usize, OptionValue>,
 }
 
 impl Options {
-    /// None of a table.
+    /// Returns an empty set of options for `table`.
     pub(crate) fn none(table: &'static OptionTable) -> Self {
         Self {
             table,
@@ -91,7 +92,7 @@ impl Options {
         }
     }
 
-    /// What an option was given.
+    /// Returns the value given for an option.
     pub(crate) fn get(&self, name: &str) -> Option<&OptionValue> {
         let place = self.table.options.iter().position(|o| o.name == name);
         debug_assert!(place.is_some(), "the table has no option {name}");
@@ -104,12 +105,12 @@ impl Options {
         self.given.extend(place.map(|place| (place, value)));
     }
 
-    /// Whether a flag or switch is there.
+    /// Returns whether a flag or switch is present.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
 
-    /// In the order in which they are printed.
+    /// Iterates over the given options in print order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&'static OptionSpec, &OptionValue)> {
         let table = self.table;
         let spec = |place: &usize| table.options.get(*place);
@@ -146,7 +147,7 @@ const NO_SECONDARY_TENANTS: NoOption = NoOption {
     why: NO_TENANTS.why,
 };
 
-/// Of BACKUP and CREATE SCHEDULE FOR BACKUP.
+/// The options of BACKUP and CREATE SCHEDULE FOR BACKUP.
 pub(crate) static BACKUP: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
     options: with_job_options(
         JobKind::Backup,
@@ -173,7 +174,7 @@ pub(crate) static BACKUP: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
     ],
 });
 
-/// Of RESTORE.
+/// The options of RESTORE.
 pub(crate) static RESTORE: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
     options: with_job_options(
         JobKind::Restore,
@@ -233,7 +234,7 @@ pub(crate) static RESTORE: LazyLock<OptionTable> = LazyLock::new(|| OptionTable 
     ],
 });
 
-/// Of SHOW BACKUP.
+/// The options of SHOW BACKUP.
 pub(crate) static SHOW_BACKUP: OptionTable = OptionTable {
     options: &[
         option("as_json", Flag),
@@ -258,7 +259,7 @@ pub(crate) static SHOW_BACKUP: OptionTable = OptionTable {
     ],
 };
 
-/// Of VERIFY BACKUP.
+/// The options of VERIFY BACKUP.
 pub(crate) static VERIFY: OptionTable = OptionTable {
     options: &[
         option("check_files", Flag),
@@ -271,7 +272,7 @@ pub(crate) static VERIFY: OptionTable = OptionTable {
     refused: &[],
 };
 
-/// Of COMPACT BACKUP.
+/// The options of COMPACT BACKUP.
 pub(crate) static COMPACT: OptionTable = OptionTable {
     options: &[
         option("encryption_passphrase", Secret),
@@ -283,14 +284,14 @@ pub(crate) static COMPACT: OptionTable = OptionTable {
     refused: &[],
 };
 
-/// Of EXPIRE BACKUPS.
+/// The options of EXPIRE BACKUPS.
 pub(crate) static EXPIRE: OptionTable = OptionTable {
     options: &[option("detached", Switch)],
     aliases: &[],
     refused: &[],
 };
 
-/// Of SHOW JOBS and SHOW JOB.
+/// The options of SHOW JOBS and SHOW JOB.
 pub(crate) static SHOW_JOBS: OptionTable = OptionTable {
     options: &[
         option("execution details", Flag),
@@ -300,7 +301,7 @@ pub(crate) static SHOW_JOBS: OptionTable = OptionTable {
     refused: &[],
 };
 
-/// Of CHECK EXTERNAL CONNECTION.
+/// The options of CHECK EXTERNAL CONNECTION.
 pub(crate) static CHECK_CONNECTION: OptionTable = OptionTable {
     options: &[
         option("transfer", Text),
@@ -311,7 +312,7 @@ pub(crate) static CHECK_CONNECTION: OptionTable = OptionTable {
     refused: &[],
 };
 
-/// Of a member of a source.
+/// The options of a source's member.
 pub(crate) static MEMBER: OptionTable = OptionTable {
     options: &[
         option("locality", Text),

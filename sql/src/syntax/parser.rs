@@ -1,6 +1,7 @@
-//! The parser: recursive descent, one function a production.
+//! A recursive descent parser with one function per production.
 //!
-//! Whatever is asked for at a token and not found there is remembered, so that an error can say what was expected, and which word was probably meant.
+//! The parser records every alternative that it tried at the current token. An error can then list
+//! what was expected and suggest the intended word.
 
 mod access;
 mod backups;
@@ -17,17 +18,17 @@ use super::token::{Token, TokenKind, tokens};
 use super::words::{is_reserved, nearest};
 use crate::error::{SqlError, state};
 
-/// How deep statements and expressions may be nested.
+/// The maximum nesting depth of statements and expressions.
 const MAX_DEPTH: usize = 64;
-/// Statements in one text.
+/// The maximum number of statements in one text.
 const MAX_STATEMENTS: usize = 1000;
-/// Expected words that an error lists.
+/// The maximum number of expected words listed in an error.
 const MAX_LISTED: usize = 12;
 
-/// Reads all statements of a text. None are in an empty one.
+/// Parses all statements in `sql`. An empty text has none.
 ///
 /// # Errors
-/// It is not SQL as it is spoken here; the error points at where it stops being that.
+/// If the syntax is invalid. The error points at the offending position.
 pub(crate) fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
     let mut parser = Parser::new(sql)?;
     let mut statements = Vec::new();
@@ -49,10 +50,10 @@ pub(crate) fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
     }
 }
 
-/// The highest number of a placeholder in a text.
+/// Returns the highest placeholder number in `sql`.
 ///
 /// # Errors
-/// It is not made of tokens.
+/// If the text cannot be tokenised.
 pub(crate) fn placeholders(sql: &str) -> Result<u16, SqlError> {
     let numbers = tokens(sql)?.into_iter().map(|token| match token.kind {
         TokenKind::Placeholder(number) => number,
@@ -65,7 +66,7 @@ pub(super) struct Parser<'a> {
     sql: &'a str,
     tokens: Vec<Token>,
     at: usize,
-    /// What was asked for at this token, in capitals.
+    /// The alternatives tried at the current token, with keywords in capitals.
     expected: Vec<String>,
     depth: usize,
     /// The longest chain of operators among the operands of the expression being parsed.
@@ -87,7 +88,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// The statement that begins here.
+    /// Parses the statement at the current position.
     fn statement(&mut self) -> ParseResult<Statement> {
         self.nested(|parser| {
             let start = parser.at;
@@ -126,7 +127,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// Something that can hold itself.
+    /// Parses a recursive construct, enforcing the depth limit.
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> ParseResult<T>) -> ParseResult<T> {
         if self.depth == MAX_DEPTH {
             return Err(self.point(SqlError::new(
@@ -164,7 +165,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Whether this word is here; then it is taken.
+    /// Consumes `word` if it is next, and returns whether it was.
     fn word(&mut self, word: &str) -> bool {
         if self.peek_is(0, word) {
             self.advance();
@@ -174,7 +175,7 @@ impl<'a> Parser<'a> {
         false
     }
 
-    /// These words, one after the other.
+    /// Requires these words in sequence.
     fn expect(&mut self, words: &str) -> ParseResult<()> {
         for word in words.split(' ') {
             if !self.word(word) {
@@ -184,7 +185,8 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// `IF NOT EXISTS` and the like: the first word decides, the others must follow.
+    /// Parses an optional phrase such as `IF NOT EXISTS`. If the first word is present, the rest
+    /// must follow.
     fn phrase(&mut self, first: &str, rest: &str) -> ParseResult<bool> {
         if !self.word(first) {
             return Ok(false);
@@ -192,13 +194,13 @@ impl<'a> Parser<'a> {
         self.expect(rest).map(|()| true)
     }
 
-    /// Whether this symbol is here; then it is taken.
+    /// Consumes `symbol` if it is next, and returns whether it was.
     fn symbol(&mut self, symbol: &str) -> bool {
         if matches!(self.peek(), TokenKind::Symbol(s) if *s == symbol) {
             self.advance();
             return true;
         }
-        // Punctuation that merely could follow tells nobody anything.
+        // Do not record optional punctuation as expected, because it would not help the user.
         false
     }
 
@@ -210,7 +212,7 @@ impl<'a> Parser<'a> {
         Err(self.unexpected())
     }
 
-    /// A name that is no reserved word.
+    /// Parses a name that is not a reserved word.
     fn name(&mut self, what: &str) -> ParseResult<String> {
         match self.peek() {
             TokenKind::Word(word) if !is_reserved(word) => {
@@ -230,7 +232,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// A list with commas.
+    /// Parses a comma-separated list.
     fn list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> ParseResult<T>,
@@ -242,7 +244,7 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
-    /// Points an error at the present token.
+    /// Points an error at the current token.
     fn point(&self, error: SqlError) -> SqlError {
         self.point_at(error, self.at)
     }
@@ -255,18 +257,18 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What this text of the token says, for errors.
+    /// Describes the current token for an error message.
     fn shown(&self) -> String {
         let token = self.token(0);
         match &token.kind {
             TokenKind::End => "end of input".to_owned(),
-            // It may be a passphrase in the wrong place.
+            // Do not show the string, which may be a misplaced passphrase.
             TokenKind::Text(_) => "a text".to_owned(),
             _ => format!("\"{}\"", &self.sql[token.start..token.end]),
         }
     }
 
-    /// The present token does not belong here.
+    /// Returns a syntax error for the current token.
     fn unexpected(&self) -> SqlError {
         let at = match self.peek() {
             TokenKind::End => "at",

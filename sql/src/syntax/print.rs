@@ -1,4 +1,5 @@
-//! The canonical form of a statement: capitals, one order of options, `WITH OPTIONS (…)`, and no secrets unless they are asked for.
+//! Prints statements in canonical form: upper-case keywords, a fixed option order, `WITH OPTIONS
+//! (…)`, and no secrets unless requested.
 
 mod expressions;
 mod secrets;
@@ -15,7 +16,7 @@ use super::expression::{Expr, Str};
 use super::options::{OptionKind, OptionValue, Options, Truth};
 use super::words::is_plain;
 
-/// What stands for a secret.
+/// The replacement for a secret.
 const HIDDEN: &str = "'*****'";
 
 /// Whether secrets are printed.
@@ -23,7 +24,8 @@ const HIDDEN: &str = "'*****'";
 pub(crate) enum Secrets {
     /// Passphrases, passwords and URIs are hidden.
     Hidden,
-    /// Everything is printed as it is: for statements that hold no secrets, such as those of schedules, which know addresses only.
+    /// Everything is printed unchanged. Use this for statements without secrets, such as those of
+    /// schedules, which contain only addresses.
     Shown,
 }
 
@@ -57,7 +59,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// A name with dots, as settings have.
+    /// Prints a dotted name, such as that of a setting.
     fn dotted(&mut self, name: &str) -> fmt::Result {
         for (index, part) in name.split('.').enumerate() {
             if index > 0 {
@@ -79,7 +81,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// A text that is hidden as a whole.
+    /// Prints a string that is hidden completely.
     fn secret(&mut self, text: &Str) -> fmt::Result {
         match (text, self.secrets) {
             (Str::Literal(_), Secrets::Hidden) => self.put(HIDDEN),
@@ -87,7 +89,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// A URI of which only the secrets in it are hidden.
+    /// Prints a URI with only its secret parts hidden.
     fn redacted(&mut self, uri: &Str) -> fmt::Result {
         match (uri, self.secrets) {
             (Str::Literal(uri), Secrets::Hidden) => self.literal(&secrets::redacted(uri)),
@@ -109,7 +111,7 @@ impl Printer<'_, '_> {
         Ok(())
     }
 
-    /// One URI bare, several in parentheses.
+    /// Prints a single URI bare, and several in parentheses.
     fn uris_with(
         &mut self,
         uris: &[Str],
@@ -160,7 +162,7 @@ impl Printer<'_, '_> {
         Ok(())
     }
 
-    /// ` WITH OPTIONS (…)`, if there are any.
+    /// Prints ` WITH OPTIONS (…)` if there are any options.
     fn options(&mut self, options: &Options) -> fmt::Result {
         if options.given.is_empty() {
             return Ok(());
@@ -195,7 +197,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// With a blank before, if there is anything.
+    /// Prints the targets, if any, with a leading space.
     fn targets(&mut self, targets: &Targets) -> fmt::Result {
         match targets {
             Targets::All => Ok(()),
@@ -385,7 +387,7 @@ impl Printer<'_, '_> {
                 printer.uris_with(uris, Self::redacted)
             }
             ScheduleCommand::With(options) if options.given.is_empty() => {
-                // `detached = FALSE` is the only option that is as if it were not there.
+                // `detached = FALSE` is the only option that is not stored.
                 printer.put("SET WITH detached = FALSE")
             }
             ScheduleCommand::With(options) => {

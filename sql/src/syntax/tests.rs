@@ -1,4 +1,4 @@
-//! Statement by statement: what is read, how it is printed, and what is said of what is wrong.
+//! Tests how each statement is parsed and printed, and the errors for invalid ones.
 
 use super::{Secrets, StatementDisplay, parse};
 use crate::error::SqlError;
@@ -11,7 +11,7 @@ fn printed(sql: &str, secrets: Secrets) -> String {
     printed.collect::<Vec<_>>().join("; ")
 }
 
-/// What is read, and how it is printed when nothing is hidden.
+/// Pairs of input and canonical output, with secrets shown.
 const CANONICAL: &[(&str, &str)] = &[
     // Bare tables, lists of one, identifiers as URIs, LATEST.
     ("backup foo into 'x'", "BACKUP TABLE foo INTO 'x'"),
@@ -67,7 +67,7 @@ const CANONICAL: &[(&str, &str)] = &[
         "BACKUP INTO 'x' AS OF SYSTEM TIME $1",
         "BACKUP INTO 'x' AS OF SYSTEM TIME $1",
     ),
-    // Options: one order, one form, false is not there.
+    // Options have one order and one form. A false switch is omitted.
     (
         "BACKUP INTO 'x' WITH kms = 'k', detached, revision_history",
         "BACKUP INTO 'x' WITH OPTIONS (revision_history = true, detached, kms = 'k')",
@@ -263,7 +263,7 @@ const CANONICAL: &[(&str, &str)] = &[
         "SHOW CREATE ALL EXTERNAL CONNECTIONS",
         "SHOW CREATE ALL EXTERNAL CONNECTIONS",
     ),
-    // What only we have.
+    // Holdfast's own statements.
     (
         "CREATE SOURCE bank AS '127.0.0.1:1'",
         "CREATE SOURCE bank MEMBERS (bank AT '127.0.0.1:1')",

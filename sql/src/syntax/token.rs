@@ -1,7 +1,8 @@
-//! Tokens.
+//! The tokeniser.
 //!
-//! Written by hand rather than taken from `sqlparser`: an error has to point at a byte of what was typed (that crate gives lines and columns), the grammar
-//! is not the one that it parses (`FROM [SHOW JOBS]`), and what is left after that is this one file.
+//! It does not use `sqlparser`. Errors must point at a byte of the input, and that crate gives
+//! lines and columns. It also parses a different grammar (without `FROM [SHOW JOBS]`), so it could
+//! replace only this one file.
 
 use crate::error::SqlError;
 
@@ -9,21 +10,21 @@ use crate::error::SqlError;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Token {
     pub(crate) kind: TokenKind,
-    /// Bytes of the text.
+    /// The byte offset of the token in the text.
     pub(crate) start: usize,
     pub(crate) end: usize,
 }
 
-/// What a token is.
+/// The kind of a token.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum TokenKind {
     /// A keyword or a name, in lower case.
     Word(String),
-    /// A name in double quotes, as it is.
+    /// A double-quoted name, with its case preserved.
     Name(String),
-    /// A text.
+    /// A string literal.
     Text(String),
-    /// A number without sign.
+    /// An unsigned number.
     Number(String),
     /// `$1`.
     Placeholder(u16),
@@ -33,16 +34,16 @@ pub(crate) enum TokenKind {
     End,
 }
 
-/// Longest first.
+/// The symbols, longest first.
 const SYMBOLS: [&str; 25] = [
     "->>", "->", "::", "<=", ">=", "<>", "!=", "||", "(", ")", "[", "]", ",", ";", "=", "<", ">",
     "+", "-", "*", "/", "%", ".", "~", "^",
 ];
 
-/// Cuts a text into tokens; the last one is [`TokenKind::End`].
+/// Splits text into tokens. The last one is [`TokenKind::End`].
 ///
 /// # Errors
-/// Something is not closed, or is no token.
+/// If a quote or comment is unterminated, or a token is invalid.
 pub(crate) fn tokens(sql: &str) -> Result<Vec<Token>, SqlError> {
     let mut lexer = Lexer { sql, at: 0 };
     let mut tokens = Vec::new();
@@ -84,7 +85,7 @@ impl Lexer<'_> {
         SqlError::syntax(what).at(self.sql, start)
     }
 
-    /// The characters that a condition holds for, and moves behind them.
+    /// Consumes and returns the characters that satisfy `holds`.
     fn take_while(&mut self, mut holds: impl FnMut(char) -> bool) -> &str {
         let start = self.at;
         let length: usize = (self.rest().chars())
@@ -108,7 +109,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// Comments nest.
+    /// Skips a block comment. Comments can nest.
     fn skip_comment(&mut self) -> Result<(), SqlError> {
         let start = self.at;
         let mut depth = 0usize;
@@ -180,7 +181,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// What stands between two quotes; a doubled one stands for itself.
+    /// Reads quoted text. A doubled quote stands for itself.
     fn quoted(&mut self, quote: char, has_escapes: bool) -> Result<String, SqlError> {
         let start = self.at;
         self.at += quote.len_utf8();
@@ -229,7 +230,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// `$$…$$` and `$tag$…$tag$`.
+    /// Reads `$$…$$` or `$tag$…$tag$`.
     fn dollar_quoted(&mut self, start: usize) -> Result<TokenKind, SqlError> {
         self.at += 1;
         let tag = self
@@ -336,7 +337,7 @@ mod tests {
         #[test]
         fn no_text_breaks_the_lexer(sql in "\\PC{0,60}") {
             if let Ok(tokens) = tokens(&sql) {
-                // The tokens stand in order, and between them there is nothing but blanks and comments.
+                // The tokens are in order, with only whitespace and comments between them.
                 let mut end = 0;
                 for token in &tokens {
                     prop_assert!(token.start >= end && token.end >= token.start);

@@ -1,6 +1,7 @@
-//! Words that are no names.
+//! Reserved words and session variable names.
 
-/// Words that a name may be only in double quotes: each of them goes on with a statement where a name could stand.
+/// The words that must be double-quoted to be used as names. Each can continue a statement at a
+/// point where a name is also possible.
 const RESERVED: [&str; 35] = [
     "all",
     "and",
@@ -39,7 +40,7 @@ const RESERVED: [&str; 35] = [
     "with",
 ];
 
-/// Variables of a session.
+/// The names of session variables.
 pub(crate) const VARIABLES: [&str; 22] = [
     "application_name",
     "bytea_output",
@@ -65,21 +66,21 @@ pub(crate) const VARIABLES: [&str; 22] = [
     "use_backups_with_ids",
 ];
 
-/// Whether a word in lower case has to be quoted to be a name.
+/// Returns whether a lower-case word must be quoted to be used as a name.
 pub(crate) fn is_reserved(word: &str) -> bool {
     RESERVED.binary_search(&word).is_ok()
 }
 
-/// Whether a name can be written without quotes.
+/// Returns whether a name can be written without quotes.
 pub(crate) fn is_plain(name: &str) -> bool {
     let mut chars = name.chars();
     let starts = matches!(chars.next(), Some('a'..='z' | '_'));
     starts && chars.all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_')) && !is_reserved(name)
 }
 
-/// The word of a list that was probably meant.
+/// Returns the word in `list` that the user probably meant.
 pub(crate) fn nearest<'a>(typed: &str, list: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // One typing error in a short word, two in a longer one.
+    // Allow one typo in a short word, and two in a longer one.
     let most = if typed.chars().count() < 5 { 1 } else { 2 };
     let distances = list.into_iter().map(|word| {
         let distance = strsim::damerau_levenshtein(&typed.to_uppercase(), &word.to_uppercase());

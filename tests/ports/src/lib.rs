@@ -1,30 +1,33 @@
-//! Ports of 127.0.0.1 for servers that must be told theirs, or that come back on the one they had.
+//! Reserves ports on 127.0.0.1 for servers that need their port in advance or must restart on the
+//! same one.
 //!
-//! A port that the system picked for a moment is anybody's again before the server has it: of another test, or of any connection
-//! that begins in between. Those given out here are a test process's own until it ends.
+//! If the system picks a port and releases it, another test or a new connection can take it before
+//! the server binds it. A port from this crate belongs to the test process until it exits.
 
 use std::net::{TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// Below what the system picks for connections (32768 and up on Linux), with [`SECOND`].
+/// The first port of the range. Even with [`SECOND`] added, the range is below the ephemeral ports
+/// (32768 and up on Linux).
 const FIRST: u16 = 12_000;
 const COUNT: u16 = 10_000;
 
-/// `SeaweedFS` opens a second port, so far above each that it is told.
+/// The offset of the second port that `SeaweedFS` opens for each configured port.
 const SECOND: u16 = 10_000;
 
-/// A port that nobody listens on, nor on the one 10,000 above it. No other call gets it while this process lives, here or in
-/// another process.
+/// Returns a port that is unused, as is the port 10,000 above it. No other call in any process gets
+/// it while this process lives.
 ///
 /// # Panics
-/// All 10,000 are taken.
+/// If all 10,000 ports are taken.
 #[must_use]
 pub fn free_port() -> u16 {
-    // The same number for UDP, which no server here speaks, says that the port is given out; it goes with the process.
+    // Reserve the port by binding the same number for UDP, which no test server uses. The
+    // reservation ends with the process.
     static GIVEN: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Processes begin at places of their own, so that few ask for what others have.
+    // Each process starts at its own offset, which makes collisions rare.
     let place = std::process::id().wrapping_mul(61) % u32::from(COUNT);
     let place = u16::try_from(place).expect("below the count");
     for _ in 0..COUNT {
@@ -66,7 +69,7 @@ mod tests {
     #[test]
     fn a_port_in_use_is_passed_over() {
         let next = free_port() + 1;
-        // Somebody else may have it already, which does as well.
+        // If another process already has the port, that works just as well.
         let _taken = TcpListener::bind(("127.0.0.1", next));
         assert_ne!(free_port(), next);
     }

@@ -1,4 +1,5 @@
-//! An encrypted collection over three kinds of object stores at once: Amazon's protocol, Azure's, and Google's as far as it can be had.
+//! An encrypted collection across three kinds of object store: Amazon's protocol, Azure's, and
+//! Google's as far as it is available.
 
 use futures::TryStreamExt;
 use holdfast_collection::{CollectionUri, StoreProvider, SystemStores};
@@ -12,7 +13,7 @@ use crate::cycle::{assert_comes_back, assert_each_at_home, canaries, start, writ
 use crate::search::assert_nothing_is_seen;
 use crate::{Cli, PASSPHRASE};
 
-/// Copies every object of a store below a directory; gives their number.
+/// Copies every object of a store into a directory, and returns their number.
 async fn fetch(uri: &str, into: &Path) -> usize {
     let uri: CollectionUri = uri.parse().expect("a legal URI");
     let store = SystemStores::new(Env::system().disk).open(&uri);
@@ -49,7 +50,8 @@ async fn an_encrypted_cycle_in_three_clouds_survives_kills_and_shows_nothing() {
     ];
 
     let mut instants = write_chain(&mut cluster, &accounts, &stores).await;
-    // An instant inside of a layer, and its end: these servers are slow, and every instant is compared where the stores are directories.
+    // These servers are slow, so check only one instant inside a layer and its end. The tests with
+    // directory stores check every instant.
     instants.retain(|(name, _)| ["middle", "last"].contains(name));
     assert_comes_back(&cluster, &accounts, &stores, &instants).await;
 

@@ -1,4 +1,4 @@
-//! What the tests of whole cycles share: layers of a collection in several stores, written while processes are killed.
+//! Helpers for full-cycle tests, which write layers to several stores while processes are killed.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{Accounts, Cluster, Shape, eventually};
@@ -9,10 +9,10 @@ use crate::{Cli, PASSPHRASE, keys};
 
 const ACCOUNTS: u64 = 6_000;
 const ROW: usize = 1_000;
-/// Every row so many is looked for.
+/// The interval between the rows that are searched for.
 const STEP: usize = 1_500;
 
-/// Submits a layer into the stores, the default one first.
+/// Submits a backup into the stores. The first one is the default.
 pub(crate) async fn backup(
     cluster: &Cluster,
     stores: &[String],
@@ -31,7 +31,7 @@ pub(crate) async fn backup(
     submitted.expect("a backup job").job
 }
 
-/// Kills a worker and the leader in the middle of a job, and waits for its success.
+/// Kills a worker and the leader in the middle of a job, and waits for it to succeed.
 pub(crate) async fn survives_kills(cluster: &mut Cluster, job: u64, worker: usize) -> v1::Job {
     cluster.until_fraction(job, 0.1).await;
     let leader = cluster.leader().await;
@@ -43,17 +43,17 @@ pub(crate) async fn survives_kills(cluster: &mut Cluster, job: u64, worker: usiz
     done
 }
 
-/// Parts of values of every member's rows, which do not get any shorter.
+/// Returns incompressible fragments of every member's row values.
 pub(crate) async fn canaries(accounts: &Accounts) -> Vec<Vec<u8>> {
     let members = accounts.rows("bank", None).await;
     let values = members.iter().flat_map(|rows| rows.values().step_by(STEP));
     values.map(|value| value[8..40].to_vec()).collect()
 }
 
-/// The instants of a chain at which a restore is compared with what there was, each with a name.
+/// The named instants of a chain at which restores are compared with the source.
 pub(crate) type Instants = Vec<(&'static str, String)>;
 
-/// Starts a cluster with so many zones, and a bank in each.
+/// Starts a cluster with `zones` zones and a bank in each.
 pub(crate) async fn start(zones: usize) -> (Cluster, Accounts) {
     let shape = Shape {
         coordinators: 3,
@@ -67,7 +67,8 @@ pub(crate) async fn start(zones: usize) -> (Cluster, Accounts) {
     (cluster, accounts)
 }
 
-/// A full and two incrementals with history, encrypted, while a worker and the leader are killed in each of the first two, and others write.
+/// Takes an encrypted full and two incrementals with history while writers run. A worker and the
+/// leader are killed during each of the first two.
 pub(crate) async fn write_chain(
     cluster: &mut Cluster,
     accounts: &Accounts,
@@ -93,7 +94,8 @@ pub(crate) async fn write_chain(
     ]
 }
 
-/// Restores a chain to each of its instants, verifies it, and sees that without its key there is nothing to be had.
+/// Restores a chain to each of its instants, verifies it, and checks that it is unreadable without
+/// its key.
 pub(crate) async fn assert_comes_back(
     cluster: &Cluster,
     accounts: &Accounts,
@@ -135,10 +137,11 @@ pub(crate) async fn assert_comes_back(
     cluster.succeeded(job).await;
 }
 
-/// Each store has the data of one member and of no other: the first that of `m0`, and so on.
+/// Asserts that each store contains the data of exactly one member: the first that of `m0`, and so
+/// on.
 pub(crate) async fn assert_each_at_home(cli: &Cli<'_>, stores: &[String], more: &str) {
     let line = format!("backups residency {} --json {more}", stores.join(" "));
-    // What was swept of the killed workers' is gone before it is looked.
+    // Wait until the killed workers' objects have been swept.
     let shown = eventually("everything lies where it belongs", || async {
         let shown = cli.run(&line);
         (shown.code == 0).then(|| shown.json())

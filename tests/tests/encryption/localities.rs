@@ -22,7 +22,7 @@ async fn an_encrypted_cycle_in_two_stores_survives_kills_and_shows_nothing() {
     let instants = write_chain(&mut cluster, &accounts, &stores).await;
     assert_comes_back(&cluster, &accounts, &stores, &instants).await;
 
-    // Where everything lies is shown to whoever has a key.
+    // Anyone with a key can see where the data is stored.
     let other = tempfile::tempdir().expect("a directory");
     let file = |name: &str, content: &str| {
         let path = other.path().join(name);
@@ -40,7 +40,7 @@ async fn an_encrypted_cycle_in_two_stores_survives_kills_and_shows_nothing() {
         assert_each_at_home(&cli, &stores, &given).await;
     }
 
-    // The rows are such that they would be seen if they were in clear.
+    // Check that the rows would be found if they were unencrypted.
     let job = backup(&cluster, &clear, Layer::Full(true), false).await;
     cluster.succeeded(job).await;
     let in_clear: Vec<Vec<u8>> = (files(&clear_place).iter())

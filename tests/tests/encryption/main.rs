@@ -1,5 +1,5 @@
-//! Encrypted chains, with real processes and a real key management service: nothing is asked for twice, nothing is seen anywhere, and every mistake
-//! is told.
+//! Encrypted chains, with real processes and a real key management service. No secret is requested
+//! twice or leaked, and every mistake is reported.
 
 mod clouds;
 mod cycle;
@@ -48,7 +48,8 @@ async fn an_encrypted_backup_goes_on_after_every_process_was_killed() {
         .expect("a job")
         .job;
     cluster.until_fraction(job, 0.2).await;
-    // All at once, the key management service included: nobody has a passphrase to give.
+    // Kill everything at once, including the key management service. No passphrase is supplied
+    // again.
     bao.kill();
     for process in cluster.workers.iter_mut().chain(&mut cluster.coordinators) {
         process.kill();
@@ -63,7 +64,7 @@ async fn an_encrypted_backup_goes_on_after_every_process_was_killed() {
         backup.description
     );
 
-    // An incremental with one of the keys, and a restore of both with it.
+    // Take an incremental with one of the keys, and restore both layers with it.
     let request = v1::SubmitBackupRequest {
         encryption: keys(PASSPHRASE, &[]),
         ..cluster.backup_request(true, false)
@@ -165,7 +166,7 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
     cli.succeeds(&format!("backup bank INTO {at} --append --kms-file {old}"));
     cli.succeeds(&format!("backup bank INTO {plain}"));
 
-    // Wrong, missing, unneeded: each has an error of its own, for every command.
+    // Every command has distinct errors for a wrong, a missing and an unneeded key.
     for command in [
         format!("backup bank INTO {at} --append"),
         format!("restore FROM {at} --database bank --new-db-name r0"),
@@ -242,7 +243,7 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
         "a store that deletes keeps no dropped wrap"
     );
 
-    // Everything with the new key.
+    // Everything works with the new key.
     cli.succeeds(&format!("backup bank INTO {at} --append --kms-file {new}"));
     cli.succeeds(&format!(
         "restore FROM {at} --database bank --new-db-name r1 --kms-file {new}"
@@ -257,7 +258,7 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
     assert_eq!(shown.json()["layers"].as_array().expect("layers").len(), 3);
 }
 
-/// A PostgreSQL server without a cluster: whoever goes on with what a killed command began need not know the passphrase.
+/// Without a cluster, resuming a killed PostgreSQL backup does not require the passphrase.
 #[test]
 fn a_backup_of_one_server_goes_on_without_its_passphrase() {
     let (server, bank) = server_with_bank(10);

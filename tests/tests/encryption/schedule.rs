@@ -1,4 +1,4 @@
-//! A schedule whose backups are encrypted: over a restart of every process, and a change of its keys.
+//! An encrypted schedule survives a restart of every process and a change of its keys.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_keys_testing::Bao;
@@ -12,7 +12,7 @@ use crate::{Cli, PASSPHRASE, SMALL, keys};
 
 const NEXT: &str = "canary of the next passphrase";
 
-/// Waits until a schedule has run this often, and its last run has succeeded.
+/// Waits until a schedule has run `times` times and its last run has succeeded.
 async fn ran(cluster: &Cluster, schedule: &str, times: usize) -> v1::Job {
     let request = v1::ListJobsRequest {
         all: true,
@@ -47,7 +47,7 @@ async fn restores(cluster: &Cluster, accounts: &Accounts, job: &v1::Job, name: &
     accounts.assert_restored(name, &job.as_of).await;
 }
 
-/// Whether a job's layer is an incremental of another's chain.
+/// Returns whether a job's layer is an incremental in the chain of `full`.
 fn is_on(job: &v1::Job, full: &v1::Job) -> bool {
     job.path.starts_with(&format!("incrementals/{}", full.path))
 }
@@ -73,7 +73,7 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
     let kms = file("kms", &bao.key("backup"));
     let nonsense = file("nonsense", "vault://canary");
     let at = cluster.collection();
-    // No regular time comes while this runs.
+    // No scheduled time occurs during the test.
     let create = format!(
         "schedule create bank INTO {at} --recurring @monthly --full-backup @yearly --first-run now --label nightly"
     );
@@ -114,7 +114,8 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
         first.description
     );
 
-    // Every process is killed, and nobody gives the keys again. One of them is enough for what follows in the chain.
+    // Kill every process, and do not supply the keys again. One key is enough to continue the
+    // chain.
     bao.kill();
     for process in cluster.workers.iter_mut().chain(&mut cluster.coordinators) {
         process.kill();
@@ -141,13 +142,13 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
         "{fault}"
     );
 
-    // A KMS that does not answer is told whoever changes the keys, and nothing changes.
+    // A key change reports an unreachable KMS and changes nothing.
     let alter = format!("schedule alter {incremental}");
     let refused = cli.run(&format!("{alter} --new-kms-file {kms}"));
     assert_ne!(refused.code, 0, "{}", refused.stdout);
     assert_eq!(keys_of(&cli, &full)["passphrase"], true);
 
-    // Other keys: incrementals go on with the chain that there is, until there is another.
+    // After a key change, incrementals continue the existing chain until a new one starts.
     cli.succeeds(&format!("{alter} --new-passphrase-file {next}"));
     let shown = keys_of(&cli, &incremental);
     assert_eq!(shown["kms"].as_array().map(Vec::len), Some(0), "{shown}");
@@ -175,7 +176,7 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
     assert_nothing_is_seen(&cluster, &places, &[PASSPHRASE, NEXT], &secrets, &rows).await;
 }
 
-/// A Vault that is sealed while it is said to be: it answers 503 then.
+/// A Vault that returns 503 while its sealed flag is set.
 #[derive(Debug, Default)]
 struct SealableVault(AtomicBool);
 
@@ -235,11 +236,11 @@ async fn a_run_that_is_due_waits_for_the_kms() {
         .expect("jobs");
     assert!(listed.jobs.is_empty(), "{listed:?}");
 
-    // Nobody does anything but unseal it.
+    // Unsealing is the only intervention.
     sealed.0.store(false, Ordering::Relaxed);
     let second = ran(&cluster, incremental, 1).await;
     assert!(is_on(&second, &first), "{}", second.path);
-    // It is the same key, whatever way leads to it.
+    // The key is the same, whichever address leads to it.
     let request = v1::SubmitRestoreRequest {
         encryption: keys("", &[&direct]),
         ..cluster.restore_request(&second.as_of, "back")

@@ -1,4 +1,4 @@
-//! A search for what must be seen nowhere.
+//! Searches files for data that must never appear in them.
 
 use holdfast_env::Env;
 use holdfast_format::KeyInfo;
@@ -8,10 +8,10 @@ use holdfast_types::Secret;
 use memchr::memmem;
 use std::path::{Path, PathBuf};
 
-/// All files below a directory.
+/// Returns all files below a directory.
 pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    // A directory may go while others are looked at.
+    // A directory may be removed during the walk.
     let entries = std::fs::read_dir(directory).into_iter().flatten();
     for entry in entries.flatten() {
         let path = entry.path();
@@ -27,7 +27,7 @@ pub(crate) fn holds(bytes: &[u8], secret: &[u8]) -> bool {
     memmem::find(bytes, secret).is_some()
 }
 
-/// The data keys of all chains in a collection, as whoever has the passphrases gets them.
+/// Returns the data keys of all chains in a collection, decrypted with the passphrases.
 async fn data_keys(place: &Path, passphrases: &[&str]) -> Vec<[u8; 32]> {
     let service = KeyService::new(Env::system());
     let mut keys = Vec::new();
@@ -53,8 +53,8 @@ fn hexadecimal(bytes: &[u8]) -> Vec<u8> {
     digits.into_bytes()
 }
 
-/// Looks at every file that there is: logs, raft logs and snapshots, and the stores at these places. Secrets, and the keys of chains, are in none;
-/// in the stores there is no row either.
+/// Searches every file: logs, Raft logs, snapshots and the stores at `places`. Asserts that none
+/// contains a secret or a chain key, and that the stores contain no row data.
 pub(crate) async fn assert_nothing_is_seen(
     cluster: &Cluster,
     places: &[PathBuf],
@@ -78,7 +78,7 @@ pub(crate) async fn assert_nothing_is_seen(
         for secret in &unseen {
             assert!(!holds(&bytes, secret), "{}: a secret", path.display());
         }
-        // What the members have in their own stores is theirs.
+        // The members' own stores legitimately contain the rows.
         if places.iter().any(|place| path.starts_with(place)) {
             for row in rows {
                 assert!(!holds(&bytes, row), "{}: {row:?}", path.display());

@@ -1,4 +1,4 @@
-//! A cluster, one server, and the layers that it makes of it.
+//! A cluster, one server, and the layers taken from that server.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Server, connect};
@@ -16,10 +16,10 @@ use crate::workload::TABLES;
 
 const SOURCE: &str = "exact";
 
-/// A worker reads this slowly, so that things happen in the middle.
+/// The workers' read rate. It is low, so that faults hit mid-job.
 const BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// Instants of a history that are restored.
+/// The number of instants restored from a history.
 const INSTANTS: usize = 2;
 
 pub(crate) struct World {
@@ -27,7 +27,7 @@ pub(crate) struct World {
     server: &'static Server,
     database: String,
     event_counts: EventCounts,
-    /// Set while a job takes long.
+    /// Set while a job is taking too long.
     pub(crate) is_late: Arc<AtomicBool>,
 }
 
@@ -41,7 +41,7 @@ impl World {
         };
         let cluster = Cluster::start(shape).await;
         cluster.small_parts(128 << 10, 512 << 10).await;
-        // Nobody waits long for the dead.
+        // Detect dead workers quickly.
         for (name, value) in [("lease_ttl_ms", 2000), ("task_backoff_ms", 100)] {
             let set = cluster.client().set_setting(name, value).await;
             set.expect("a legal setting");
@@ -76,7 +76,7 @@ impl World {
         })
     }
 
-    /// Takes a layer, in trouble.
+    /// Takes a layer while faults are injected.
     pub(crate) async fn backup(
         &mut self,
         append: bool,
@@ -90,7 +90,7 @@ impl World {
         };
         let submitted = self.cluster.client().submit_backup(request).await;
         let job = submitted.expect("a backup job").job;
-        // Of a full: where its hold begins, which is looked for whatever else happens.
+        // For a full backup, watch for the hold's start position regardless of the faults.
         let before = tokio::spawn(begins(self.server));
         let (server, mut event_counts) = (self.server, std::mem::take(&mut self.event_counts));
         let late = Arc::clone(&self.is_late);
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// Some times, with writers between them.
+    /// Picks several instants, with writes between them.
     pub(crate) async fn instants(&self, random: &mut StdRng) -> Vec<String> {
         let mut instants = Vec::new();
         for _ in 0..INSTANTS {
@@ -125,13 +125,14 @@ impl World {
             let sql = "SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')";
             instants.push(self.server.psql("postgres", sql));
         }
-        // Something is committed after the last.
+        // Let something commit after the last instant.
         tokio::time::sleep(Duration::from_millis(500)).await;
         instants
     }
 
-    /// Restores the database under another name, in trouble. Gives the tables that the layer has not at that instant, and without which the others were restored
-    /// one by one.
+    /// Restores the database under another name while faults are injected. Returns the tables that
+    /// the layer lacks at that instant. If there are any, the other tables are restored
+    /// individually.
     pub(crate) async fn restore(
         &mut self,
         as_of: &str,
@@ -188,7 +189,7 @@ impl World {
         .await
     }
 
-    /// What has happened.
+    /// Summarises the injected faults.
     pub(crate) fn event_counts(&self) -> String {
         let mut text = String::new();
         for (name, count) in &self.event_counts {
@@ -199,10 +200,11 @@ impl World {
     }
 }
 
-/// Where the chain's slot stands: F, when a layer is done.
+/// A query for the position of the chain's slot. After a layer, this is the position of its final
+/// snapshot.
 const SLOT: &str = "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name LIKE 'holdfast%' AND NOT temporary";
 
-/// Where the chain's slot stands, as soon as there is one.
+/// Waits for the chain's slot to exist, and returns its position.
 async fn begins(server: &'static Server) -> String {
     let client = connect(server, "postgres").await;
     loop {

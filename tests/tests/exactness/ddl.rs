@@ -1,4 +1,4 @@
-//! Changes of the tables themselves, while they are written to and read.
+//! DDL on the tables while they are written and read.
 
 use holdfast_postgres_testing::{Server, connect};
 use rand::rngs::StdRng;
@@ -23,14 +23,15 @@ pub(crate) fn create(server: &Server, database: &str) {
     server.psql(database, SCHEMA);
 }
 
-/// Somebody who changes tables.
+/// A background task that runs DDL.
 pub(crate) struct Changes {
     is_over: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
 
 impl Changes {
-    /// It waits while a job is late: where tables are truncated and rewritten all the time, no backup finds its end.
+    /// Starts the task. It pauses while a job is late, because no backup can finish while tables
+    /// are constantly truncated and rewritten.
     pub(crate) fn start(
         server: &'static Server,
         database: &str,
@@ -49,7 +50,7 @@ impl Changes {
                 while is_late.load(Ordering::Relaxed) && !over.load(Ordering::Relaxed) {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
-                // It may lose against the writers, or what it names may not be there.
+                // The statement may lose against the writers, or its object may not exist.
                 if client.batch_execute(&sql).await.is_err() {
                     let _ = client.batch_execute("ROLLBACK").await;
                 }

@@ -1,13 +1,14 @@
-//! Backups and restores by a cluster of real processes are exact, byte by byte, whatever is killed, frozen, cut or paused meanwhile.
+//! Checks that backups and restores by a cluster of real processes are exact, byte for byte,
+//! despite kills, freezes, disconnects and pauses.
 //!
-//! Random workloads write to a server all the while. The truth about every position is PostgreSQL's own recovery to it, from a copy of the files that
-//! was made before the first transaction.
+//! Random workloads write to a server throughout. The reference for each position is PostgreSQL's
+//! own recovery to it, from a copy of the files taken before the first transaction.
 
 mod cluster;
 mod ddl;
 mod trouble;
 mod truth;
-// The writers of the harness that tries the same without processes.
+// Reuse the writers of the in-process exactness tests.
 #[path = "../../../sources/postgres/tests/exactness/workload.rs"]
 mod workload;
 
@@ -20,14 +21,15 @@ use std::time::Duration;
 use cluster::World;
 use truth::Truth;
 
-/// Every other seed changes the tables themselves too. `HOLDFAST_EXACTNESS_SEEDS` says how many there are, and `HOLDFAST_EXACTNESS_FIRST` where they begin.
+/// Every other seed also runs DDL. `HOLDFAST_EXACTNESS_SEEDS` sets the number of seeds, and
+/// `HOLDFAST_EXACTNESS_FIRST` the first one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restored_databases_are_the_truth_whatever_is_killed() {
     let number = |name: &str, usual: u64| {
         let text = std::env::var(name).ok();
         text.map_or(usual, |text| text.parse().expect("a number"))
     };
-    // The gate has time for one: one that changes the tables.
+    // CI has time for only one seed, so use one that runs DDL.
     let first = number("HOLDFAST_EXACTNESS_FIRST", 2);
     for seed in first..first + number("HOLDFAST_EXACTNESS_SEEDS", 1) {
         println!("seed {seed}");
@@ -35,17 +37,17 @@ async fn restored_databases_are_the_truth_whatever_is_killed() {
     }
 }
 
-/// An incremental, full or history layer, and what it must hold.
+/// An incremental, full or history layer, and the position that it must match.
 struct Layer {
-    /// Where it ends, as `AS OF` takes it.
+    /// The layer's end, in `AS OF` format.
     as_of: String,
-    /// Its F.
+    /// The LSN of its final snapshot.
     end: String,
 }
 
 async fn run(seed: u64, with_ddl: bool) {
     let mut random = StdRng::seed_from_u64(seed);
-    // The whole log is kept: the truth is made of it.
+    // Keep the whole WAL, because the reference is recovered from it.
     let options = Options::default().set("wal_keep_size", "16GB");
     let server: &'static Server = Box::leak(Box::new(Server::start_alike(options)));
     let database = server.create_database("exact");
@@ -93,7 +95,7 @@ async fn run(seed: u64, with_ddl: bool) {
         let truth = cold.recovered_to(server, lsn);
         let (mut want, mut got) = (Truth::read(&truth, &database), Truth::read(server, &name));
         if !missing.is_empty() {
-            // Truncated within a savepoint: the history has it only as of its end.
+            // The table was truncated within a savepoint, so the history has it only as of its end.
             assert!(number > 2 && missing == ["ft"], "seed {seed}: {missing:?}");
             println!("seed {seed}: as of {as_of} without {missing:?}");
             (want, got) = (want.without(&missing), got.without(&missing));

@@ -1,4 +1,4 @@
-//! What happens to a cluster while it works.
+//! Injects faults into a working cluster.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::Server;
@@ -8,13 +8,13 @@ use rand::rngs::StdRng;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long a job takes, trouble included, before the tables are left alone.
+/// How long a job may run, including faults, before changes to the tables are suspended.
 const SOON: Duration = Duration::from_secs(20);
 
-/// How long a job may take, trouble included.
+/// The timeout for a job, including faults.
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// The most that happens to one job.
+/// The maximum number of faults per job.
 const MOST: u32 = 6;
 
 /// How often each event has happened.
@@ -34,7 +34,7 @@ pub(crate) async fn look(cluster: &Cluster, job: u64) -> v1::Job {
     .await
 }
 
-/// Does things to the cluster until the job is over.
+/// Injects faults into the cluster until the job ends.
 pub(crate) async fn until_over(
     cluster: &mut Cluster,
     server: &Server,
@@ -87,7 +87,8 @@ async fn trouble(
             "leader killed"
         }
         5 => {
-            // Longer than a lease, mostly: others take over what it goes on with when it wakes up.
+            // The freeze usually outlasts a lease, so other workers take over the tasks that this
+            // one resumes.
             cluster.workers[worker].freeze(true);
             tokio::time::sleep(moment * 2).await;
             cluster.workers[worker].freeze(false);
@@ -101,7 +102,7 @@ async fn trouble(
             "leader frozen"
         }
         7 => {
-            // It may be over, or paused for another reason, by then.
+            // By now the job may have ended, or be paused for another reason.
             if cluster.control(job, "pause").await.is_ok() {
                 let paused = eventually("it pauses or ends", || async {
                     let now = look(cluster, job).await;

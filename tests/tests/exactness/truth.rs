@@ -1,4 +1,4 @@
-//! Everything that is in a database, and where in the log a time is.
+//! Captures a database's complete contents, and maps times to log positions.
 
 use holdfast_postgres_testing::Server;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ impl Truth {
         }
     }
 
-    /// The rows of all tables but these, and no schema.
+    /// Returns the rows of all tables except `tables`, without the schema.
     pub(crate) fn without(mut self, tables: &[&str]) -> Self {
         self.tables.retain(|name, _| {
             !tables
@@ -42,7 +42,7 @@ impl Truth {
         self
     }
 
-    /// Fails, naming the first difference, if the other is not the same.
+    /// Asserts that `got` is identical, and reports the first difference.
     pub(crate) fn assert_is(&self, got: &Self, what: &str) {
         let names = |truth: &Self| truth.tables.keys().cloned().collect::<Vec<_>>();
         assert_eq!(names(got), names(self), "{what}: other tables");
@@ -77,7 +77,8 @@ impl Truth {
     }
 }
 
-/// What `pg_dump` says, without our own publication, which is there while the hold is.
+/// Returns the output of `pg_dump` without our own publication, which exists as long as the hold
+/// does.
 fn schema(server: &Server, database: &str) -> Vec<String> {
     let output = Command::new(server.binaries().join("pg_dump"))
         .args(["--schema-only", "--dbname", &server.dsn(database)])
@@ -94,7 +95,8 @@ fn schema(server: &Server, database: &str) -> Vec<String> {
     lines.map(ToOwned::to_owned).collect()
 }
 
-/// The position of the first commit record behind `start` whose time is later: a restore as of that time stops before it.
+/// Returns the position of the first commit record after `start` that is later than `time`. A
+/// restore as of that time stops before it.
 pub(crate) fn first_commit_after(server: &Server, start: &str, time: &str) -> String {
     server.psql("postgres", "SELECT pg_switch_wal()");
     let output = Command::new(server.binaries().join("pg_waldump"))
@@ -103,7 +105,7 @@ pub(crate) fn first_commit_after(server: &Server, start: &str, time: &str) -> St
         .env("TZ", "UTC")
         .output()
         .expect("pg_waldump starts");
-    // It ends with an error where the log ends.
+    // `pg_waldump` exits with an error at the end of the log.
     let text = String::from_utf8_lossy(&output.stdout);
     let time = time.replace('T', " ").replace('Z', "");
     for line in text.lines() {

@@ -1,11 +1,13 @@
-//! Comparing two databases of one name: their schemas, their rows, and what a role without rights sees.
+//! Compares two databases of the same name: their schemas, their rows, and what an unprivileged
+//! role sees.
 
 use crate::files::Database;
 use holdfast_postgres_testing::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 
-/// A query for each table with its rows, and for each sequence with its state. Rows are summed up, so that their order does not count.
+/// Generates a query for each table's rows and each sequence's state. Row hashes are summed, so
+/// their order does not matter.
 const QUERIES: &str = "SELECT format('SELECT %L, count(*), coalesce(sum((''x'' || substr(md5(t::text), 1, 15))::bit(60)::bigint::numeric), 0) FROM ONLY %I.%I AS t;', \
        n.nspname || '.' || c.relname, n.nspname, c.relname) \
      FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace \
@@ -13,7 +15,8 @@ const QUERIES: &str = "SELECT format('SELECT %L, count(*), coalesce(sum((''x'' |
    UNION ALL SELECT format('SELECT %L, last_value, is_called FROM %I.%I;', n.nspname || '.' || c.relname, n.nspname, c.relname) \
      FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace WHERE c.relkind = 'S' AND n.nspname !~ '^pg_' ORDER BY 1";
 
-/// What differs between a database and its copy of the same name on another server, by name.
+/// Returns the names of the objects that differ between a database and its copy of the same name on
+/// another server.
 ///
 /// # Panics
 /// If a program does not start.
@@ -27,7 +30,7 @@ pub(crate) fn differences(source: &Server, copy: &Server, database: &str) -> Vec
     found
 }
 
-/// Keys whose values are not the same.
+/// Returns the keys whose values differ.
 fn of_maps<T: PartialEq>(one: &BTreeMap<String, T>, other: &BTreeMap<String, T>) -> Vec<String> {
     let names: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
     let differs = names
@@ -36,7 +39,7 @@ fn of_maps<T: PartialEq>(one: &BTreeMap<String, T>, other: &BTreeMap<String, T>)
     differs.cloned().collect()
 }
 
-/// Definitions by `pg_dump`'s heading of each.
+/// Returns the definitions, keyed by their `pg_dump` heading.
 fn schema(server: &Server, database: &str) -> BTreeMap<String, Vec<String>> {
     let output = Command::new(server.binaries().join("pg_dump"))
         .args(["--schema-only", "--dbname"])
@@ -68,12 +71,12 @@ fn schema(server: &Server, database: &str) -> BTreeMap<String, Vec<String>> {
     definitions
 }
 
-/// What a role sees of each table and sequence; an error counts as what it sees.
+/// Returns what a role sees of each table and sequence. An error counts as a result.
 fn rows(server: &Server, database: &str, role: &str) -> BTreeMap<String, String> {
     let Ok(queries) = server.try_psql(database, QUERIES) else {
         return BTreeMap::new();
     };
-    // From a file, statement by statement: what a role may not see ends nothing.
+    // Run the statements one by one from a file, so that a permission error does not stop the rest.
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     std::fs::write(file.path(), queries).expect("the file can be written");
     let output = Command::new(server.binaries().join("psql"))
@@ -90,7 +93,8 @@ fn rows(server: &Server, database: &str, role: &str) -> BTreeMap<String, String>
         .collect()
 }
 
-/// Takes a database to another server as PostgreSQL's own tools do. What they cannot do is left as it is.
+/// Copies a database to another server with PostgreSQL's own tools. Objects that they cannot copy
+/// are ignored.
 ///
 /// # Panics
 /// If a program does not start.

@@ -1,4 +1,4 @@
-//! The files that make databases.
+//! The SQL files that create the test databases.
 
 use holdfast_postgres_testing::Server;
 use std::io::Write;
@@ -11,7 +11,7 @@ pub(crate) struct Database {
     pub(crate) name: String,
     /// Extensions that must be installed.
     pub(crate) needs: Vec<String>,
-    /// What a restore cannot make again, as `pg_dump` names it.
+    /// The objects that a restore cannot recreate, as `pg_dump` names them.
     pub(crate) left_out: Vec<String>,
     encoding: String,
     sql: Vec<u8>,
@@ -23,10 +23,10 @@ const EVERY_KIND: [&str; 2] = [
     include_str!("../../../sources/postgres/tests/fixtures/more_object_kinds.sql"),
 ];
 
-/// All of them, in the order of their names.
+/// Returns all databases, sorted by name.
 ///
 /// # Panics
-/// If a file cannot be read, or there is none.
+/// If a file cannot be read, or there are none.
 pub(crate) fn databases() -> Vec<Database> {
     let mut files: Vec<PathBuf> = match std::env::var("HOLDFAST_ORDINARY") {
         Ok(files) => files.split(':').map(PathBuf::from).collect(),
@@ -75,12 +75,12 @@ impl Database {
         }
     }
 
-    /// Whether a difference is of something that cannot be made again.
+    /// Returns whether a difference concerns an object that cannot be recreated.
     pub(crate) fn leaves_out(&self, difference: &str) -> bool {
         self.left_out.iter().any(|it| difference.contains(it))
     }
 
-    /// Makes an empty database for it.
+    /// Creates the database empty.
     ///
     /// # Panics
     /// If the server refuses.
@@ -98,7 +98,7 @@ impl Database {
         );
     }
 
-    /// Makes it, with all that is in its file.
+    /// Creates the database with everything in its file.
     ///
     /// # Panics
     /// If an extension is missing, or a statement fails.
@@ -114,7 +114,7 @@ impl Database {
             );
         }
         self.create_empty(server);
-        // As bytes: the text of a database without an encoding has none.
+        // Pass raw bytes, because the text of a database without an encoding may not be valid.
         let mut psql = Command::new(server.binaries().join("psql"))
             .args(["-X", "-q", "-v", "ON_ERROR_STOP=1", "-f", "-", "-d"])
             .arg(server.dsn(&self.name))
@@ -125,7 +125,7 @@ impl Database {
             .spawn()
             .expect("psql starts");
         let mut input = psql.stdin.take().expect("its input is a pipe");
-        // An early end of psql breaks the pipe; its status tells.
+        // If psql exits early, the pipe breaks. Its exit status reports the failure.
         let _ = input.write_all(&self.sql);
         drop(input);
         let output = psql.wait_with_output().expect("psql ends");

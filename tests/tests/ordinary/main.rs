@@ -1,12 +1,15 @@
-//! Whole databases as people have them, through a backup and a restore of their server, beside `pg_dump | pg_restore`.
+//! Backs up and restores a server with realistic databases, and compares the result with `pg_dump |
+//! pg_restore`.
 //!
-//! Each file of `sources/postgres/tests/ordinary/` makes one database, which is named like the file. Its first lines may say:
+//! Each file in `sources/postgres/tests/ordinary/` creates one database, named after the file. Its
+//! first lines may contain:
 //!
 //! * `-- needs: EXTENSION …`: extensions that must be installed;
-//! * `-- encoding: SQL_ASCII`: the encoding of the database, whose file is then read as bytes;
-//! * `-- left out: WORDS`: what cannot be made again, as `pg_dump` names it; once for each. The restore must name it as a problem.
+//! * `-- encoding: SQL_ASCII`: the database's encoding, in which case the file is read as bytes;
+//! * `-- left out: WORDS`: an object that cannot be recreated, as `pg_dump` names it, one per line.
+//!   The restore must report it as a problem.
 //!
-//! `HOLDFAST_ORDINARY=FILE:FILE` tries other files in their place.
+//! `HOLDFAST_ORDINARY=FILE:FILE` tests other files instead.
 
 mod compare;
 mod files;
@@ -16,10 +19,10 @@ use files::{Database, databases};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::run;
 
-/// Libraries that extensions of the files want loaded.
+/// The libraries that the files' extensions need preloaded.
 const PRELOADED: &str = "pg_cron,pg_stat_statements";
 
-/// The one database that pg_cron can be in.
+/// The only database in which pg_cron can be installed.
 const OF_PG_CRON: &str = "pg_cron";
 
 fn server() -> Server {
@@ -83,7 +86,7 @@ fn whole_databases_come_back_as_they_were_and_never_worse_than_with_pg_restore()
     );
 }
 
-/// Whether a restore's messages name an object: its last word is its name.
+/// Returns whether a restore's messages mention an object. The last word of `object` is its name.
 fn is_named(messages: &str, object: &str) -> bool {
     let name = object.split_whitespace().last().unwrap_or(object);
     messages.contains(name)

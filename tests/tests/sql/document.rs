@@ -1,7 +1,9 @@
-//! `docs/SQL.md`, run from its first statement to its last.
+//! Runs every statement in `docs/SQL.md`.
 //!
-//! In a block of kind `console` a line that begins with the prompt `bank=> ` is a statement, which goes on in lines that begin with `bank-> `; what
-//! follows is what `psql` says. `JOB` stands for the number of the last job that was shown, `SUBDIR` for the last directory, and `ID` for the last id of a backup.
+//! In a `console` block, a line that begins with the prompt `bank=> ` starts a statement, and lines
+//! that begin with `bank-> ` continue it. The following lines are the output of `psql`. `JOB`
+//! stands for the last job id shown, `SUBDIR` for the last directory, and `ID` for the last backup
+//! id.
 
 use super::node::SqlNode;
 use holdfast_postgres_testing::Server;
@@ -9,20 +11,20 @@ use std::path::PathBuf;
 
 const PROMPT: &str = "bank=> ";
 const GOES_ON: &str = "bank-> ";
-/// Where the document's collection is.
+/// The collection URI used in the document.
 const COLLECTION: &str = "file:///backups/bank";
-/// Where the document's server is.
+/// The server address used in the document.
 const SERVER: &str = "postgres://backup@db.example:5432/postgres";
-/// Digits of a number that differs from run to run.
+/// The digit count from which a number is assumed to differ between runs.
 const LONG: usize = 3;
-/// Digits of a digest.
+/// The number of digits in a digest.
 const DIGEST: usize = 32;
 
 fn path() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/SQL.md")
 }
 
-/// One line after the other: text, or a statement with what it gives.
+/// A part of the document: a line of text, or a statement with its output.
 enum Part {
     Line(String),
     Statement {
@@ -103,7 +105,7 @@ pub(crate) fn check(place: &SqlNode, server: &Server) {
     }
 }
 
-/// What this run calls what the document has names for.
+/// This run's values for the document's placeholders.
 struct Substitutions {
     collection: String,
     server: String,
@@ -131,7 +133,7 @@ impl Substitutions {
             .replace("'ID'", &format!("'{}'", self.id))
     }
 
-    /// What was said, in the document's words.
+    /// Rewrites actual output to use the document's placeholders.
     fn read(&mut self, said: &str) -> Vec<String> {
         let said = said
             .replace(&self.collection, COLLECTION)
@@ -159,7 +161,8 @@ impl Substitutions {
     }
 }
 
-/// Lines without what differs from run to run: long numbers, times, and the widths of columns, which follow from them.
+/// Removes the parts that differ between runs: long numbers, times, and the column widths that
+/// depend on them.
 fn alike(lines: &[String]) -> Vec<String> {
     let lines = lines.iter().filter(|line| !line.trim().is_empty());
     lines
@@ -170,7 +173,8 @@ fn alike(lines: &[String]) -> Vec<String> {
         .collect()
 }
 
-/// Ids of backups begin with the time, in base64: with `A` and a small letter until the year 2081.
+/// Returns whether `word` is a backup id. Ids begin with the time in base64, which is `A` and a
+/// lower-case letter until the year 2081.
 fn is_backup_id(word: &str) -> bool {
     let mut letters = word.chars();
     [8, 16].contains(&word.len())

@@ -1,11 +1,12 @@
-//! Drivers that are not written in Rust: psycopg and pg, pinned, each in a place of its own below the build directory, and Debian's JDBC driver.
+//! Tests drivers for other languages: pinned versions of psycopg and pg, each installed separately
+//! under the build directory, and Debian's JDBC driver.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::node::SqlNode;
 
-/// What `python.py` prints.
+/// The expected output of `python.py`.
 const PYTHON: &str = "\
 version 160000
 BACKUP 1 ['job_id', 'status', 'fraction_completed', 'rows'] ('succeeded', 1.0, 3)
@@ -21,7 +22,7 @@ detached succeeded
 pipeline 1 (1,)
 ";
 
-/// What `node.js` prints.
+/// The expected output of `node.js`.
 const NODE: &str = "\
 BACKUP 1 {\"status\":\"succeeded\",\"fraction_completed\":1,\"rows\":\"3\"}
 prepared succeeded true
@@ -31,7 +32,7 @@ error 42704 undefined list the jobs with: SHOW JOBS
 several [ 1, 1 ]
 ";
 
-/// What `Jdbc.java` prints.
+/// The expected output of `Jdbc.java`.
 const JAVA: &str = "\
 version 16
 succeeded 1.0
@@ -101,7 +102,7 @@ fn source(file: &str) -> PathBuf {
         .join(file)
 }
 
-/// The place of a driver, which is made the first time.
+/// Returns a driver's directory, installing the driver on first use.
 fn installed(name: &str, install: impl FnOnce(&Path)) -> PathBuf {
     let test = std::env::current_exe().expect("the path of this test");
     let target = test
@@ -126,7 +127,7 @@ fn run(command: &mut Command, what: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Has a program work with a cluster; what it prints.
+/// Runs a program against a cluster, and returns its output.
 fn talk(program: &mut Command, place: &SqlNode) -> String {
     let program = program.args([place.sql_port(), &place.collection()]);
     run(program, "a driver's program")

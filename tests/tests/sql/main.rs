@@ -1,7 +1,8 @@
-//! SQL over the PostgreSQL wire, as `psql` speaks it with a real cluster.
+//! Tests SQL over the PostgreSQL wire protocol, with `psql` and a real cluster.
 //!
-//! The golden file is `docs/SQL.md` itself: every statement that it shows is run, and what comes must be what it shows. With `HOLDFAST_WRITE_DOCS=1` the
-//! test writes what came into the document instead.
+//! The golden file is `docs/SQL.md` itself. Every statement in it is run, and the output must
+//! match. With `HOLDFAST_WRITE_DOCS=1`, the test writes the actual output into the document
+//! instead.
 
 mod document;
 mod drivers;

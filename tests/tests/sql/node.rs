@@ -1,4 +1,4 @@
-//! A cluster of one process that listens for SQL, and `psql` beside it.
+//! A single-process cluster that listens for SQL, with helpers for running `psql`.
 
 use holdfast_test_ports::free_port;
 use holdfast_tests::{Output, Process, run, run_with};
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How long anything may take.
+/// The timeout for any step.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) struct SqlNode {
@@ -18,7 +18,7 @@ pub(crate) struct SqlNode {
 }
 
 impl SqlNode {
-    /// One process with a worker and a member of the embedded store, in which there are three accounts.
+    /// Starts one process with a worker and an embedded member that contains three accounts.
     pub(crate) fn with_everything() -> Self {
         let place = Self::start(&["--sql-addr", "127.0.0.1:0", "--sql-trust-loopback"]);
         let member = place.log_address("mvcc member listens on ");
@@ -37,7 +37,7 @@ impl SqlNode {
         place
     }
 
-    /// One process with a coordinator, a worker, and a member.
+    /// Starts one process with a coordinator, a worker and a member.
     pub(crate) fn start(more: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = |name: &str| directory.path().join(name).to_string_lossy().into_owned();
@@ -47,7 +47,7 @@ impl SqlNode {
         Self::launch(directory, arguments, more)
     }
 
-    /// A coordinator alone: jobs wait for ever.
+    /// Starts only a coordinator, so jobs wait for ever.
     pub(crate) fn without_workers() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let key = directory.path().join("cluster.key");
@@ -83,7 +83,7 @@ impl SqlNode {
         place
     }
 
-    /// What the process says after these words.
+    /// Waits for a log line that begins with `words`, and returns the rest of it.
     fn log_address(&self, words: &str) -> String {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -101,7 +101,7 @@ impl SqlNode {
         format!("file://{}", self.directory.path().join("backups").display())
     }
 
-    /// `psql` with these statements, each sent by itself.
+    /// Builds a `psql` command that sends each statement separately.
     pub(crate) fn command(&self, statements: &[&str]) -> Command {
         let mut command = Command::new("psql");
         command
@@ -127,7 +127,8 @@ impl SqlNode {
         command
     }
 
-    /// What `psql` says of statements: notices first, an error last, as they come.
+    /// Runs statements in `psql` and returns the output in order of arrival: notices first, an
+    /// error last.
     pub(crate) fn psql(&self, statements: &[&str]) -> String {
         let output = self.command(statements).output();
         let output = output.expect("psql starts: run `apt-get install postgresql-15`");
@@ -142,7 +143,7 @@ impl SqlNode {
         )
     }
 
-    /// The only value of a statement, or its command tag.
+    /// Returns a statement's single value, or its command tag.
     pub(crate) fn ask(&self, statement: &str) -> String {
         let mut command = self.command(&[statement]);
         let output = command.arg("-At").output().expect("psql starts");
@@ -153,7 +154,7 @@ impl SqlNode {
         String::from_utf8_lossy(&said).trim().to_owned()
     }
 
-    /// `kill -9`, and the same process again. The port of SQL must have been chosen.
+    /// Kills the process with `kill -9` and restarts it. The SQL port must be fixed.
     pub(crate) fn restart(&mut self) {
         self.process.kill();
         self.process.restart();
@@ -168,17 +169,17 @@ impl SqlNode {
         }
     }
 
-    /// What the process has said.
+    /// Returns the process's log.
     pub(crate) fn log(&self) -> String {
         self.process.log()
     }
 
-    /// Where everything of the cluster is, its log included.
+    /// Returns the cluster's directory, which includes its log.
     pub(crate) fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Waits until a statement gives this.
+    /// Waits until a statement returns `expected`.
     pub(crate) fn until(&self, statement: &str, expected: &str) {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -191,17 +192,17 @@ impl SqlNode {
         }
     }
 
-    /// The port that SQL is spoken on.
+    /// Returns the SQL port.
     pub(crate) fn sql_port(&self) -> &str {
         &self.sql_port
     }
 
-    /// The binary, as an operator of this cluster runs it.
+    /// Runs the binary against this cluster, as an operator would.
     pub(crate) fn holdfast(&self, arguments: &[&str]) -> Output {
         self.holdfast_with(arguments, "")
     }
 
-    /// The same with something on its standard input.
+    /// Runs the binary against this cluster with `input` on its standard input.
     pub(crate) fn holdfast_with(&self, arguments: &[&str], input: &str) -> Output {
         let mut all = vec!["--coordinator", &self.coordinator];
         all.extend(arguments);

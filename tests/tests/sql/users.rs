@@ -1,4 +1,4 @@
-//! Users, passwords and TLS, as `psql` meets them.
+//! Tests users, passwords and TLS through `psql`.
 
 use super::node::SqlNode;
 use holdfast_test_ports::free_port;
@@ -9,18 +9,18 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-/// Passwords that must be seen nowhere.
+/// Passwords that must not appear anywhere.
 const CANARIES: [&str; 3] = [
     "canary-of-ann-7d1f",
     "canary-of-bob-93ab",
     "canary-of-bob-c042",
 ];
 
-/// Files beside the cluster: certificates and passwords.
+/// Certificate and password files outside the cluster's directory.
 struct Files(TempDir);
 
 impl Files {
-    /// Two authorities, of which the first has signed the server's certificate.
+    /// Creates two authorities. The first signs the server's certificate.
     fn new() -> Self {
         let files = Self(tempfile::tempdir().expect("a temporary directory"));
         let authority = authority("test authority");
@@ -57,7 +57,7 @@ fn issue(authority: &CertifiedIssuer<'static, KeyPair>) -> (String, String) {
     (certificate.pem(), key.serialize_pem())
 }
 
-/// What `psql` says to a user: results and errors.
+/// Runs a statement in `psql` as `user`, and returns its results and errors.
 fn psql(place: &SqlNode, user: &str, password: &str, how: &str, statement: &str) -> String {
     let port = place.sql_port();
     let at = format!("host=localhost hostaddr=127.0.0.1 port={port} user={user} dbname=bank {how}");
@@ -73,7 +73,7 @@ fn psql(place: &SqlNode, user: &str, password: &str, how: &str, statement: &str)
     String::from_utf8_lossy(&said).trim().to_owned()
 }
 
-/// Asserts that nothing below a directory holds a text.
+/// Asserts that no file below a directory contains any of `texts`.
 fn nowhere_below(directory: &Path, texts: &[&str]) {
     for entry in std::fs::read_dir(directory).expect("a directory") {
         let path = entry.expect("an entry").path();
@@ -180,16 +180,16 @@ fn users_log_in_over_tls_and_leave_no_password_behind() {
     assert!(CANARIES.iter().all(|canary| !seen.contains(canary)));
     let log = place.log();
     assert!(log.contains("refused a caller"), "{log}");
-    // Neither passwords nor what they are checked against.
+    // Neither passwords nor their verifiers appear in any file.
     nowhere_below(place.directory(), &[ann, bob, bob_next, "SCRAM-SHA-256$"]);
 }
 
-/// `\password` of psql: the client sends what the server shall check the password against.
+/// Changes a password with psql's `\password`, for which the client sends the verifier.
 fn change_password(place: &SqlNode, how: &str) {
     let [_, bob, bob_next] = CANARIES;
     let port = place.sql_port();
     let at = format!("host=localhost hostaddr=127.0.0.1 port={port} user=bob dbname=bank {how}");
-    // Without a terminal psql asks on its standard input.
+    // Without a terminal, psql prompts on its standard input.
     let mut psql = Command::new("setsid")
         .args(["--wait", "psql", "-X", "-w", "-d", &at, "-c", "\\password"])
         .env("PGPASSWORD", bob)

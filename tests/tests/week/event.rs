@@ -1,4 +1,4 @@
-//! What may happen to a fleet.
+//! The events that can happen to a fleet.
 
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -40,7 +40,7 @@ impl fmt::Display for Work {
     }
 }
 
-/// Who may be away, and how.
+/// The party that suffers an outage, and the kind of outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Party {
     Leader,
@@ -84,10 +84,10 @@ impl fmt::Display for Party {
     }
 }
 
-/// Something that happens.
+/// An event in the test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// Somebody is away for a while, in the middle of a job.
+    /// A party is unavailable for a while in the middle of a job.
     Outage(Work, Party),
     /// A server is lost, and its standby takes over.
     Failover,
@@ -99,22 +99,23 @@ pub(crate) enum Event {
     LostWorker,
 }
 
-/// Changes for good, which come in turn between outages.
+/// The permanent changes, which occur in rotation between outages.
 const CHANGES: [Event; 4] = [
     Event::Failover,
     Event::LostCoordinator,
     Event::Move,
     Event::LostWorker,
 ];
-/// Every so many events one of them is a change for good.
+/// One in this many events is a permanent change.
 const CHANGE_EVERY: usize = 6;
 
 /// The shortest outage.
 pub(crate) const SHORTEST: Duration = Duration::from_secs(5);
-/// The longest.
+/// The longest outage.
 const LONGEST: Duration = Duration::from_secs(600);
 
-/// What the gate has time for. The last one ends with a backup, so that no run of a schedule has to be waited for.
+/// The short event list for CI. The last event ends with a backup, so the test need not wait for a
+/// scheduled run.
 pub(crate) const FEW: [Event; 4] = [
     Event::Failover,
     Event::Outage(Work::Full, Party::StoreDisk),
@@ -122,7 +123,8 @@ pub(crate) const FEW: [Event; 4] = [
     Event::Outage(Work::Incremental, Party::Server),
 ];
 
-/// Draws events without end. Every pair of a job and a party comes once before any comes again.
+/// An endless random sequence of events. Every pair of job and party occurs once before any
+/// repeats.
 pub(crate) struct Draws {
     random: StdRng,
     sources: usize,
@@ -132,7 +134,7 @@ pub(crate) struct Draws {
 }
 
 impl Draws {
-    /// Outages last for a sixth of the whole time at most.
+    /// Creates the sequence. An outage lasts at most a sixth of `whole`.
     pub(crate) fn new(random: StdRng, sources: usize, whole: Duration) -> Self {
         Self {
             random,
@@ -143,7 +145,7 @@ impl Draws {
         }
     }
 
-    /// What happens next, to which source, and for how long.
+    /// Returns the next event, its source and its duration.
     pub(crate) fn draw(&mut self) -> (Event, usize, Duration) {
         if self.left.is_empty() {
             let pairs = Work::ALL.into_iter().flat_map(|work| {

@@ -1,4 +1,4 @@
-//! A fleet with its cluster and its store, and what happens to them.
+//! A fleet with its cluster and store, and the events applied to them.
 
 use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_client::{ControlApi, GrpcClient, v1};
@@ -11,15 +11,17 @@ use crate::promise::{Promise, promised_ends};
 use crate::source::{HOURLY, MINUTELY, Source};
 use crate::store::{Requests, Store};
 
-/// How long anything takes at most once everybody is back: tries come up to a minute apart, and the machine may be slow.
+/// The timeout for any step after an outage ends. Retries are up to a minute apart, and the machine
+/// may be slow.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(900);
 
 /// The sources, one in each zone.
 const NAMES: [&str; 2] = ["west", "east"];
 const WORKERS_PER_ZONE: usize = 2;
-/// Coordinators that are lost at most: workers are started with the addresses of the first three, and look there for the others.
+/// The maximum number of lost coordinators. Workers start with the addresses of the first three,
+/// and learn the others from them.
 const MOST_LOST: usize = 2;
-/// Fulls that an expiry leaves.
+/// The number of fulls that an expiry keeps.
 const KEPT_FULLS: u32 = 3;
 
 pub(crate) struct Fleet {
@@ -31,7 +33,8 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    /// Starts everything, and waits for the first backups. Where there is no time for a week, it is one source, and its schedule hardly ever runs by itself.
+    /// Starts everything and waits for the first backups. The short variant has one source, whose
+    /// schedule rarely runs by itself.
     pub(crate) async fn start(is_for_a_week: bool) -> Self {
         let (count, cadence) = match is_for_a_week {
             true => (NAMES.len(), MINUTELY),
@@ -45,7 +48,7 @@ impl Fleet {
         };
         let cluster = Cluster::start(shape).await;
         let client = cluster.client();
-        // The embedded store has no part in this.
+        // This test does not use the embedded store.
         client.drop_source("bank").await.expect("nobody needs it");
         cluster.small_parts(512 << 10, 2 << 20).await;
         for (name, value) in [("lease_ttl_ms", 4_000), ("task_backoff_ms", 200)] {
@@ -75,7 +78,7 @@ impl Fleet {
         self.cluster.client()
     }
 
-    /// Has something happen, and gives it in words.
+    /// Applies an event and returns its description.
     pub(crate) async fn play(&mut self, event: Event, source: usize, time: Duration) -> String {
         let name = self.sources[source].name;
         match event {
@@ -103,7 +106,7 @@ impl Fleet {
         }
     }
 
-    /// Takes a party away in the middle of a job, and waits until that has gone on by itself.
+    /// Takes a party down in the middle of a job, and waits for the job to recover by itself.
     async fn outage(&mut self, work: Work, party: Party, source: usize, time: Duration) -> String {
         let name = self.sources[source].name;
         let Some(Begun { job, restores }) = self.begin(work, source).await else {
@@ -134,7 +137,7 @@ impl Fleet {
         format!("{what}; done {took} s later")
     }
 
-    /// Starts a job; `None` if there is nothing for it to do.
+    /// Starts a job, or returns `None` if it would have nothing to do.
     async fn begin(&mut self, work: Work, source: usize) -> Option<Begun> {
         let source = &self.sources[source];
         let client = self.cluster.client();
@@ -215,7 +218,7 @@ impl Fleet {
         }
     }
 
-    /// Waits until a job is over, whatever came of it.
+    /// Waits until a job ends, with any outcome.
     pub(crate) async fn until_over(&self, job: u64) -> v1::Job {
         let deadline = Instant::now() + PATIENCE;
         let mut last = None;
@@ -231,7 +234,8 @@ impl Fleet {
         panic!("everybody is back for {PATIENCE:?}, and job {job} is not over: {last:#?}");
     }
 
-    /// Waits until there is nothing for a person to do, and every source has a backup that ends after this time. Nobody helps.
+    /// Waits, without intervening, until the cluster is healthy and every source has a backup that
+    /// ends after `since`.
     pub(crate) async fn until_well(&self, since: Timestamp) {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -250,7 +254,7 @@ impl Fleet {
         }
     }
 
-    /// The sources without a backup that ends after this time, by name.
+    /// Returns the names of the sources that have no backup ending after `time`.
     async fn behind(&self, time: Timestamp) -> Vec<&'static str> {
         let listed = self.client().list_schedules().await;
         let schedules = listed.map(|listed| listed.schedules).unwrap_or_default();
@@ -264,7 +268,7 @@ impl Fleet {
         behind.map(|source| source.name).collect()
     }
 
-    /// Pauses the schedules, and waits until no job is under way.
+    /// Pauses the schedules, and waits until no job is running.
     pub(crate) async fn rest(&self) {
         for source in &self.sources {
             for schedule in [source.incrementals, source.fulls] {
@@ -287,10 +291,10 @@ impl Fleet {
     }
 }
 
-/// A job that has begun.
+/// A started job.
 struct Begun {
     job: u64,
-    /// Of a restore: what comes back, and under which name.
+    /// For a restore, the restored time and the new name.
     restores: Option<(Promise, String)>,
 }
 
@@ -310,7 +314,7 @@ fn is_over(job: &v1::Job) -> bool {
     )
 }
 
-/// Kills those of the processes that run, and starts them again after a while.
+/// Kills the running processes, and restarts them after `time`.
 async fn kill_for(time: Duration, processes: &mut [Process]) {
     let mut killed = Vec::new();
     for process in processes {

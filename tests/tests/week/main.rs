@@ -1,7 +1,9 @@
-//! What a fleet meets in a week, in an hour: everybody is away at some time, in the middle of every kind of job, while schedules run by the minute. Nobody
-//! mends what mends itself. At the end all is well, and what the collections promise is what there was.
+//! Compresses a week of fleet incidents into an hour. Every party suffers an outage during every
+//! kind of job, while schedules run each minute. The test does not repair anything that should
+//! recover by itself. At the end the cluster must be healthy, and every restorable time must match
+//! the source's state at that time.
 //!
-//! `cargo xtask week` plays it for an hour; the gate has time for a few events. They follow from a seed.
+//! `cargo xtask week` runs for an hour. CI runs only a few events. A seed determines the events.
 
 mod event;
 mod fleet;
@@ -18,12 +20,12 @@ use event::{Draws, FEW, SHORTEST};
 use fleet::Fleet;
 use promise::check;
 
-/// Times that are restored of each source at the end.
+/// The number of times restored per source at the end.
 const TIMES: usize = 30;
-/// In the gate.
+/// The number of times restored per source in CI.
 const FEW_TIMES: usize = 3;
 
-/// Tells what happens, with the time since the start.
+/// Logs events with the time since the start.
 struct Log(Instant);
 
 impl Log {
@@ -33,7 +35,7 @@ impl Log {
     }
 }
 
-/// `HOLDFAST_WEEK_MINUTES` says for how long something happens, and `HOLDFAST_WEEK_SEED` what.
+/// `HOLDFAST_WEEK_MINUTES` sets the duration, and `HOLDFAST_WEEK_SEED` selects the events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_fleet_is_well_after_a_week_of_outages_and_every_promise_is_kept() {
     let number = |name: &str| -> Option<u64> {
@@ -47,7 +49,7 @@ async fn a_fleet_is_well_after_a_week_of_outages_and_every_promise_is_kept() {
     let mut fleet = Box::pin(Fleet::start(minutes.is_some())).await;
     log.tell("every source has its first backup");
 
-    // Since then nobody helps.
+    // The time of the last intervention.
     let clock = Env::system().clock;
     let mut since = clock.now();
     match minutes {

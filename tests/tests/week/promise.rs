@@ -1,4 +1,4 @@
-//! Times that a collection says can be restored.
+//! The times that a collection reports as restorable.
 
 use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_tests::within;
@@ -9,19 +9,20 @@ use rand::rngs::StdRng;
 use crate::fleet::{Fleet, PATIENCE};
 use crate::source::{Source, target};
 
-/// After the time that a layer ends at: until its snapshot is there, definitions are not known, and such instants are refused.
+/// The gap between a layer's end time and its snapshot. Definitions are unknown during that gap, so
+/// instants in it are rejected.
 const BEING_ENDED: Millis = Millis(10_000);
 
-/// Why an instant is refused where that took longer. Another one is drawn then.
+/// The rejection message for an instant in a longer gap. Another instant is then drawn.
 const TOO_EARLY: &str = "the end of the layer before was seen at";
 
-/// Restores at once.
+/// The number of concurrent restores.
 const AT_ONCE: usize = 4;
 
 /// A time that can be restored.
 #[derive(Debug, Clone)]
 pub(crate) struct Promise {
-    /// By which chain: the directory of its full.
+    /// The chain, identified by the directory of its full.
     chain: String,
     pub(crate) at: Timestamp,
     /// Whether a layer ends there.
@@ -29,7 +30,7 @@ pub(crate) struct Promise {
 }
 
 impl Promise {
-    /// Has it restored under another name; gives the job.
+    /// Restores this time under another name, and returns the job.
     pub(crate) async fn restore(&self, client: &GrpcClient, source: &Source, copy: &str) -> u64 {
         let request = v1::SubmitRestoreRequest {
             request_key: format!("{}-{copy}", source.name),
@@ -71,7 +72,7 @@ fn end_of(chain: &v1::Chain, backup: &v1::Backup) -> Promise {
     }
 }
 
-/// Where the layers of a source end, those of the newest chain last.
+/// Returns the end times of a source's layers, with the newest chain last.
 pub(crate) async fn promised_ends(client: &GrpcClient, source: &Source) -> Vec<Promise> {
     let chains = chains(client, source).await;
     let ends = chains.iter().flat_map(|chain| {
@@ -81,7 +82,8 @@ pub(crate) async fn promised_ends(client: &GrpcClient, source: &Source) -> Vec<P
     ends.collect()
 }
 
-/// The same, and of every layer with history a random instant inside.
+/// Returns the end times of a source's layers, plus a random instant inside each layer with
+/// history.
 async fn promises(client: &GrpcClient, source: &Source, random: &mut StdRng) -> Vec<Promise> {
     let mut promises = Vec::new();
     for chain in chains(client, source).await {
@@ -96,7 +98,7 @@ async fn promises(client: &GrpcClient, source: &Source, random: &mut StdRng) -> 
     promises
 }
 
-/// An instant between the end of the layer before and that of its own.
+/// Returns an instant between the end of the previous layer and `end`.
 fn inside(start: Timestamp, end: &Promise, random: &mut StdRng) -> Option<Promise> {
     let known = start.plus(BEING_ENDED);
     if known >= end.at {
@@ -110,7 +112,8 @@ fn inside(start: Timestamp, end: &Promise, random: &mut StdRng) -> Option<Promis
     })
 }
 
-/// Restores some of the times that a source's collection promises, and compares them with what the source had then. Gives how many.
+/// Restores some of a source's restorable times and compares them with the source's state at those
+/// times. Returns how many it checked.
 pub(crate) async fn check(
     fleet: &Fleet,
     source: &Source,

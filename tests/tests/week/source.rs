@@ -1,4 +1,5 @@
-//! A source of one PostgreSQL server, the application that writes to it all the while, and the schedule that protects it.
+//! A source with one PostgreSQL server, an application that writes to it continuously, and its
+//! backup schedule.
 
 use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_postgres_testing::{Options, Proxy, Server};
@@ -14,10 +15,10 @@ use tokio_postgres::{Client, Config, NoTls};
 /// The database that is backed up.
 const DATABASE: &str = "shop";
 
-/// A worker reads this slowly, so that things happen in the middle.
+/// The workers' read rate. It is low, so that faults hit mid-job.
 const BYTES_PER_SECOND: u64 = 2 << 20;
 
-/// When incrementals are taken, and when fulls.
+/// The cron expressions for incrementals and for fulls.
 pub(crate) type Cadence = [&'static str; 2];
 
 pub(crate) const MINUTELY: Cadence = ["* * * * *", "*/5 * * * *"];
@@ -29,16 +30,17 @@ CREATE TABLE accounts (id int PRIMARY KEY, balance bigint NOT NULL, filler text 
 INSERT INTO accounts SELECT n, 0, repeat(md5(n::text), 16) FROM generate_series(0, 19999) n;
 CREATE TABLE transfers (id bigserial PRIMARY KEY, account int NOT NULL, amount bigint NOT NULL)";
 
-/// One transaction. The lock keeps those of lost connections apart from later ones, so that transfers are committed in the order of their numbers.
+/// One transaction. The lock serialises those of lost connections with later ones, so that
+/// transfers commit in id order.
 const TRANSFER: &str = "
 SELECT pg_advisory_xact_lock(1);
 WITH one AS (INSERT INTO transfers (account, amount) VALUES (floor(random() * 20000), floor(random() * 100)) RETURNING *)
 UPDATE accounts SET balance = balance + amount FROM one WHERE accounts.id = account";
 
-/// Between two transfers.
+/// The pause between two transfers.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Writes until it is stopped, whatever becomes of its server.
+/// Writes until it is stopped, regardless of server failures.
 #[derive(Debug)]
 struct Application {
     is_over: Arc<AtomicBool>,
@@ -70,7 +72,7 @@ impl Application {
     }
 }
 
-/// A session, if the server takes one.
+/// Opens a session if the server accepts one.
 async fn connect(port: u16) -> Option<Client> {
     let socket = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
     let mut config = Config::new();
@@ -84,23 +86,24 @@ async fn connect(port: u16) -> Option<Client> {
 pub(crate) struct Source {
     pub(crate) name: &'static str,
     pub(crate) server: Server,
-    /// How the cluster reaches the server.
+    /// The proxy through which the cluster reaches the server.
     pub(crate) proxy: Proxy,
     pub(crate) collection: String,
     /// The schedule of incrementals.
     pub(crate) incrementals: u64,
     /// The schedule of fulls.
     pub(crate) fulls: u64,
-    /// Whether a full has to follow the chain, for another server has taken over.
+    /// Whether a new full is needed because another server has taken over.
     pub(crate) needs_full: bool,
     zone: usize,
-    /// Addresses that the server had before.
+    /// The server's previous addresses.
     former: Vec<Proxy>,
     application: Application,
 }
 
 impl Source {
-    /// Starts a server, registers it, and makes its schedule, whose first full is taken at once.
+    /// Starts and registers a server and creates its schedule, which takes its first full
+    /// immediately.
     pub(crate) async fn start(
         client: &GrpcClient,
         name: &'static str,
@@ -108,7 +111,7 @@ impl Source {
         [recurring, full_backup]: Cadence,
         collection: String,
     ) -> Self {
-        // It is killed in the middle of writing, and tells when each row was committed.
+        // The server is killed in mid-write, and must report each row's commit time.
         let options = Options::default()
             .set("full_page_writes", "on")
             .set("track_commit_timestamp", "on");
@@ -148,14 +151,15 @@ impl Source {
         }
     }
 
-    /// Has a standby take over, at the address of the server that is lost.
+    /// Promotes a standby at the address of the lost server.
     pub(crate) async fn fail_over(&mut self) {
         let standby = Server::standby_of(&self.server);
-        // It can write as soon as the standby is promoted.
+        // The new application can write as soon as the standby is promoted.
         let application = Application::start(standby.port());
         let before = std::mem::replace(&mut self.application, application);
         before.stop().await;
-        // What only the lost server had would be in backups, and nowhere to compare them with.
+        // Data that only the lost server had would be in backups, with nothing to compare it
+        // against.
         let last = self.server.psql("postgres", "SELECT pg_current_wal_lsn()");
         let has_all = format!("SELECT pg_last_wal_replay_lsn() >= '{last}'");
         eventually("the standby has everything", || async {
@@ -169,7 +173,7 @@ impl Source {
         self.needs_full = true;
     }
 
-    /// Gives the server another address. The old one stays, as for others who know it.
+    /// Gives the server a new address. The old one keeps working, as it would for other clients.
     pub(crate) async fn change_address(&mut self, client: &GrpcClient) {
         let proxy = Proxy::start(self.server.port()).await;
         let request = registration(self.name, self.zone, &proxy);
@@ -180,8 +184,9 @@ impl Source {
         self.former.push(std::mem::replace(&mut self.proxy, proxy));
     }
 
-    /// Asserts that a restored database is what this one was at a time, and removes it. What was committed while a layer was being ended is in the
-    /// layer too, though that is later than the time it ends at.
+    /// Asserts that a restored database matches this one as of `at`, and drops it. A layer also
+    /// contains the commits made while it was being finished, although they are later than its end
+    /// time.
     pub(crate) fn assert_was(&self, at: Timestamp, is_end: bool, copy: &str) {
         let last = |database: &str, condition: &str| -> u64 {
             let sql = format!("SELECT coalesce(max(id), 0) FROM transfers WHERE {condition}");
@@ -214,7 +219,7 @@ impl Source {
     }
 }
 
-/// What is backed up and restored.
+/// Returns the target of backups and restores.
 pub(crate) fn target() -> Option<v1::Target> {
     Some(v1::Target {
         databases: vec![DATABASE.to_owned()],

@@ -1,19 +1,19 @@
-//! The store of all collections, behind a proxy that may keep requests from it.
+//! The store of all collections, behind a proxy that can block requests.
 
 use holdfast_store_testing::{Act, Behaviour, Proxy, Seaweed, SeaweedOptions};
 use http::{Method, StatusCode};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// What becomes of requests.
+/// How the proxy treats requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Requests {
     /// They are answered.
     #[default]
     Answered,
-    /// Nobody ever answers: the network is gone.
+    /// They are never answered, as in a network outage.
     Lost,
-    /// Nothing more can be written: the store's disk is full.
+    /// Writes are rejected because the store's disk is full.
     RefusedForRoom,
 }
 
@@ -58,13 +58,13 @@ impl Store {
         }
     }
 
-    /// A new collection, as a URI.
+    /// Returns the URI of a new collection.
     pub(crate) fn collection(&self) -> String {
         let (endpoint, bucket) = (self.proxy.endpoint(), self.server.bucket());
         self.server.uri_at(&endpoint, &bucket, "")
     }
 
-    /// Has this become of requests for a while.
+    /// Treats requests as `requests` for the duration `time`.
     pub(crate) async fn keep(&self, requests: Requests, time: Duration) {
         self.gate.set(requests);
         tokio::time::sleep(time).await;

@@ -1,4 +1,4 @@
-//! The agent's state, and what it does by its clocks.
+//! The agent's state and its timer-driven work.
 
 use actix::{Actor, AsyncContext, Context, Handler};
 use holdfast_proto::v1::worker_message::Body;
@@ -21,10 +21,10 @@ use crate::bounds::{
 use crate::core::Core;
 use crate::task::TaskHandle;
 
-/// The number of a report about a lease that this worker does not hold.
+/// The sequence number of a report about a lease that this worker does not hold.
 const UNHELD: u64 = u64::MAX;
 
-/// A stream to a leader that has taken this worker on.
+/// A stream to a leader that has accepted this worker.
 pub(super) struct LeaderSession {
     pub(super) id: u64,
     pub(super) outbox: mpsc::Sender<v1::WorkerMessage>,
@@ -34,7 +34,7 @@ pub(super) struct LeaderSession {
     pub(super) last_heard: Duration,
 }
 
-/// A report that the leader has not answered.
+/// A report that the leader has not acknowledged.
 pub(super) struct PendingReport {
     pub(super) report: LeaseReport,
     pub(super) ack: oneshot::Sender<Ack>,
@@ -44,7 +44,8 @@ pub(super) struct PendingReport {
 pub(super) struct HeldLease {
     pub(super) task: TaskHandle,
     pub(super) pending: Option<PendingReport>,
-    /// A last report that came while another was unanswered: the task's reporter had died.
+    /// A final report that arrived while another was unacknowledged, because the task's reporter
+    /// had died.
     pub(super) queued: Option<PendingReport>,
 }
 
@@ -55,11 +56,13 @@ pub(crate) struct Agent {
     pub(super) cluster: Option<ClusterId>,
     pub(super) session: Option<LeaderSession>,
     pub(super) held: BTreeMap<Lease, HeldLease>,
-    /// Tasks without a lease that still exist, with what the leader is to be told when they do not.
+    /// Tasks that have lost their lease but still exist, each with the report to send once it is
+    /// gone.
     dying: BTreeMap<Lease, Option<LeaseReportBody>>,
     /// Leases named in the last Hello.
     pub(super) introduced: BTreeSet<Lease>,
-    /// One permit per task that may exist, with or without a lease. A task that dies gives its own back.
+    /// One permit per task that may exist, with or without a lease. A task returns its permit when
+    /// it ends.
     pub(super) tasks: Arc<Semaphore>,
     pub(super) hold_orders: Arc<Semaphore>,
     pub(super) checks: Arc<Semaphore>,
@@ -67,7 +70,7 @@ pub(crate) struct Agent {
     last_tick: Duration,
     leaving_until: Option<Duration>,
     has_left: bool,
-    /// Ends the link when the agent is gone.
+    /// Ends the link when the agent is dropped.
     _link: Option<DropGuard>,
 }
 
@@ -97,8 +100,8 @@ impl Agent {
         self.shared.env.clock.monotonic()
     }
 
-    /// Puts a message into the stream. Without a stream, or if the stream does not drain, it is lost: whatever matters is sent again
-    /// after the next Welcome.
+    /// Sends a message to the leader. It is lost if there is no stream or the stream is backed up.
+    /// Everything important is resent after the next Welcome.
     pub(super) fn send(&mut self, body: Body) {
         let Some(session) = &self.session else { return };
         let message = v1::WorkerMessage { body: Some(body) };
@@ -115,8 +118,8 @@ impl Agent {
         self.shared.stats.update().leader = None;
     }
 
-    /// Lets go of a lease and stops its task at once. The leader gets the last word, if there is one, when nothing of the task exists any
-    /// more.
+    /// Drops a lease and stops its task immediately. `last_word`, if any, is sent to the leader
+    /// once the task is completely gone.
     pub(super) fn drop_lease(&mut self, lease: Lease, last_word: Option<LeaseReportBody>) {
         if self.held.remove(&lease).is_some() {
             self.dying.insert(lease, last_word);
@@ -133,7 +136,8 @@ impl Agent {
         }
     }
 
-    /// Tells the leader that a lease which it believes in is not held: at once, or when nothing of its task exists any more.
+    /// Reports to the leader that this worker does not hold a lease. If its task still exists, the
+    /// report waits until it is gone.
     pub(super) fn release_unheld(&mut self, lease: Lease) {
         match self.dying.get_mut(&lease) {
             Some(last_word) => {
@@ -143,8 +147,8 @@ impl Agent {
         }
     }
 
-    /// Reports on a lease that this worker does not hold. Nobody waits for the acknowledgement: a leader that still wants to know asks
-    /// again.
+    /// Reports on a lease that this worker does not hold, without awaiting an acknowledgement. The
+    /// leader asks again if necessary.
     pub(super) fn say_of(&mut self, lease: Lease, body: LeaseReportBody) {
         let report = LeaseReport {
             lease,
@@ -154,7 +158,7 @@ impl Agent {
         self.send(Body::Report(v1::TaskReport::from(&report)));
     }
 
-    /// Tasks that went without a last word: their leases must not look alive.
+    /// Cleans up tasks that ended without a final report, so that their leases do not appear alive.
     fn bury_the_dead(&mut self) {
         let dead: Vec<Lease> = self
             .held
@@ -167,7 +171,7 @@ impl Agent {
         }
     }
 
-    /// Nothing of a task exists any more.
+    /// Cleans up after a task that is completely gone.
     fn bury(&mut self, lease: Lease) {
         if self.held.contains_key(&lease) {
             warn!(%lease, "task ended without a report");
@@ -194,7 +198,7 @@ impl Agent {
         self.keep_session(now);
     }
 
-    /// No leader was heard for as long as a lease lasts: everything stops.
+    /// Stops all tasks, because no leader has responded for a whole lease period.
     fn fence(&mut self) {
         if !self.held.is_empty() {
             warn!(
@@ -215,7 +219,7 @@ impl Agent {
             return;
         };
         if since_tick > session.heartbeat {
-            // This process stood still: what the leader said meanwhile is yet to be read.
+            // This process was stalled, so the leader's messages from that time are still unread.
             session.last_heard = now;
         }
         if now.saturating_sub(session.last_heard) > session.heartbeat * SILENT_HEARTBEATS {
@@ -257,7 +261,7 @@ impl Agent {
         }
     }
 
-    /// Gives everything back, then says goodbye.
+    /// Releases all leases, then sends Goodbye.
     fn leave(&mut self, now: Duration, context: &mut Context<Self>) {
         let until = match self.leaving_until {
             Some(until) => until,
@@ -274,7 +278,7 @@ impl Agent {
             return;
         }
         if quiet {
-            // Dropping the outbox after it ends the stream in order.
+            // Dropping the outbox afterwards closes the stream cleanly.
             self.send(Body::Goodbye(v1::Goodbye {}));
         } else {
             warn!(
@@ -304,7 +308,7 @@ impl Agent {
         self.shared.lifecycle.over.cancel();
     }
 
-    /// Ends for good.
+    /// Ends the worker permanently with an error.
     pub(super) fn end(&mut self, fault: Fault) {
         self.shared.gate.set(None);
         self.drop_all();
@@ -345,7 +349,8 @@ impl Handler<GetHello> for Agent {
 
     fn handle(&mut self, _: GetHello, _: &mut Self::Context) -> Self::Result {
         if self.has_left {
-            // A leader that took it on again would lease it tasks, and count them as lost when the process ends.
+            // If a leader accepted this worker again, it would lease it tasks and count them as
+            // lost when the process exits.
             return actix::MessageResult(None);
         }
         self.introduced = self.held.keys().copied().collect();
@@ -376,7 +381,7 @@ impl Handler<SessionEnded> for Agent {
 
     fn handle(&mut self, ended: SessionEnded, _: &mut Self::Context) {
         if self.has_left {
-            // The leader has read the goodbye.
+            // The leader has read the Goodbye.
             return self.finish_leaving();
         }
         if self
@@ -404,7 +409,7 @@ impl Handler<SubmitReport> for Agent {
 
     fn handle(&mut self, submitted: SubmitReport, _: &mut Self::Context) {
         let SubmitReport { report, ack } = submitted;
-        // Without a lease the report is nothing: dropping `ack` says so.
+        // A report without a lease is void. Dropping `ack` signals that.
         let Some(held) = self.held.get_mut(&report.lease) else {
             return;
         };
@@ -427,7 +432,7 @@ impl Handler<TaskGone> for Agent {
     }
 }
 
-/// The error of a leader that is not of this worker's cluster.
+/// Returns the error for a leader from another cluster.
 pub(super) fn wrong_cluster(mine: ClusterId, theirs: ClusterId) -> Fault {
     Fault::new(
         ErrorCode::WrongCluster,

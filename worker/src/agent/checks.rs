@@ -1,4 +1,4 @@
-//! Looking at members for the leader: how they would be backed up, and how holds on them stand.
+//! Checks members for the leader: how they would be backed up, and the status of their holds.
 
 use actix::{AsyncContext, Context, Handler};
 use bytes::Bytes;
@@ -44,7 +44,7 @@ impl Agent {
             let outcome = look(&shared, &order).await;
             drop(permit);
             let answer = CheckAnswer { question, outcome };
-            // An agent that is gone has nobody to answer to.
+            // If the agent is gone, the result is not needed.
             let _ = agent.send(CheckDone(answer)).await;
         });
     }
@@ -59,7 +59,7 @@ impl Handler<CheckDone> for Agent {
 
     fn handle(&mut self, CheckDone(answer): CheckDone, _: &mut Self::Context) {
         if let Err(fault) = &answer.outcome {
-            // Whoever asked is told.
+            // The requester receives the error.
             debug!(%fault, "a member cannot be looked at");
         }
         self.check_done(&answer);
@@ -150,7 +150,7 @@ fn standing(found: HoldStatus) -> v1::HoldStanding {
     }
 }
 
-/// A source with time travel needs nothing but to be reached.
+/// Checks a source that can be read as of a past time. It only needs to be reachable.
 async fn answers(shared: &Core, order: &CheckOrder) -> Result<MemberCheck, Fault> {
     debug_assert_eq!(order.kind.position_kind(), PositionKind::Hlc);
     let source = shared.sources.member(order.kind, &order.member)?;
@@ -173,7 +173,8 @@ async fn answers(shared: &Core, order: &CheckOrder) -> Result<MemberCheck, Fault
     })
 }
 
-/// The report as JSON, of at most about so many bytes: what blocks a backup stays, and what is fine goes first.
+/// Encodes the report as JSON of at most about `most` bytes. Blocking findings are kept first, and
+/// passing ones are dropped first.
 fn encode(mut report: MemberCheck, most: usize) -> Bytes {
     let whole = to_json(&report);
     if whole.len() <= most {

@@ -1,8 +1,9 @@
-//! Self-fencing: a worker that cannot know that its leases are alive stops by itself.
+//! Self-fencing: a worker stops by itself when it cannot be sure that its leases are alive.
 //!
-//! The leader ends a worker's leases when it has not heard from it for `lease_ttl`. A heartbeat that was acknowledged reached the leader no earlier
-//! than it was sent, so the leader's patience lasts at least until (its sending + `lease_ttl`): up to then the worker works, from then on it
-//! does not. Only this process's monotonic clock is read, so clocks need not agree, only run at nearly one speed.
+//! The leader ends a worker's leases after `lease_ttl` without contact. An acknowledged heartbeat
+//! reached the leader no earlier than it was sent, so the leases last at least until its send time
+//! plus `lease_ttl`. The worker works until then and no longer. It reads only its own monotonic
+//! clock, so clocks need not agree. They only need to run at nearly the same rate.
 
 use holdfast_env::Clock;
 use holdfast_types::{ErrorCode, Fault};
@@ -13,16 +14,17 @@ use std::time::Duration;
 
 use crate::bounds::HEARTBEATS_IN_FLIGHT;
 
-/// Whether this worker may act, asked before every read of a source and every write. Shared by all tasks.
+/// Decides whether this worker may act. All tasks share it, and check it before every source read
+/// and every write.
 #[derive(Debug, Clone)]
 pub(crate) struct Gate {
     clock: Arc<dyn Clock>,
-    /// Microseconds on the monotonic clock until which the gate is open; 0: closed.
+    /// The monotonic time in microseconds until which the gate is open. 0 means closed.
     until: Arc<AtomicU64>,
 }
 
 impl Gate {
-    /// A closed gate.
+    /// Creates a closed gate.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
             clock,
@@ -38,13 +40,13 @@ impl Gate {
         self.until.store(micros, Ordering::SeqCst);
     }
 
-    /// Whether the gate is open.
+    /// Returns whether the gate is open.
     pub(crate) fn is_open(&self) -> bool {
         self.clock.monotonic().as_micros() < u128::from(self.until.load(Ordering::SeqCst))
     }
 
-    /// Refuses when the gate is closed. Looking at the clock, and not only at what the agent last decided, also stops a process
-    /// that was suspended and wakes up long after its leases ended.
+    /// Fails if the gate is closed. It reads the clock instead of relying on the agent's last
+    /// decision, so it also stops a suspended process that wakes up after its leases have ended.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         if self.is_open() {
             return Ok(());
@@ -56,26 +58,26 @@ impl Gate {
     }
 }
 
-/// Until when the leases are surely alive.
+/// Tracks the time until which the leases are certainly alive.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseClock {
     lease_ttl: Duration,
-    /// When the last message that the leader acknowledged was sent.
+    /// The send time of the last message that the leader acknowledged.
     confirmed: Option<Duration>,
-    /// Heartbeats that were sent over the present stream and are not acknowledged.
+    /// The unacknowledged heartbeats on the current stream.
     in_flight: VecDeque<(u64, Duration)>,
     last_sequence: u64,
 }
 
 impl LeaseClock {
-    /// The leader has welcomed the Hello that was sent at `sent`.
+    /// Records that the leader accepted the Hello that was sent at `sent`.
     pub(crate) fn welcomed(&mut self, sent: Duration, lease_ttl: Duration) {
         self.in_flight.clear();
         self.lease_ttl = lease_ttl;
         self.confirmed = Some(self.confirmed.map_or(sent, |before| before.max(sent)));
     }
 
-    /// A heartbeat is about to be sent; gives its sequence number.
+    /// Records a heartbeat that is about to be sent, and returns its sequence number.
     pub(crate) fn sending(&mut self, now: Duration) -> u64 {
         self.last_sequence += 1;
         if self.in_flight.len() == HEARTBEATS_IN_FLIGHT {
@@ -85,7 +87,7 @@ impl LeaseClock {
         self.last_sequence
     }
 
-    /// The leader has acknowledged a heartbeat. Whether it was one that this worker waits for.
+    /// Records a heartbeat's acknowledgement. Returns whether that heartbeat was outstanding.
     pub(crate) fn acknowledged(&mut self, sequence: u64) -> bool {
         let Some(&(_, sent)) = self.in_flight.iter().find(|(sent, _)| *sent == sequence) else {
             return false;
@@ -95,18 +97,19 @@ impl LeaseClock {
         true
     }
 
-    /// The instant at which all work must have stopped; `None` if no leader has taken this worker on.
+    /// Returns the instant by which all work must stop, or `None` if no leader has accepted this
+    /// worker.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         self.confirmed
             .map(|confirmed| confirmed.saturating_add(self.lease_ttl))
     }
 
-    /// Whether that instant has come.
+    /// Returns whether the deadline has been reached.
     pub(crate) fn is_past(&self, now: Duration) -> bool {
         self.deadline().is_some_and(|deadline| now >= deadline)
     }
 
-    /// Everything was stopped: nothing is known to be alive until the next Welcome.
+    /// Records that all work was stopped. No lease is known to be alive until the next Welcome.
     pub(crate) fn fenced(&mut self) {
         self.confirmed = None;
         self.in_flight.clear();
@@ -134,7 +137,8 @@ mod tests {
         let sequence = clock.sending(at(1000));
         assert!(!clock.is_past(at(5099)));
         assert!(clock.is_past(at(5100)));
-        // The acknowledgement comes at 5050, but the leader may have heard the heartbeat at 1000 already.
+        // The acknowledgement comes at 5050, but the leader may have heard the heartbeat at 1000
+        // already.
         assert!(clock.acknowledged(sequence));
         assert_eq!(clock.deadline(), Some(at(6000)));
     }

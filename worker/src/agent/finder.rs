@@ -1,4 +1,4 @@
-//! Which coordinator to try next.
+//! Chooses the next coordinator to try.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,36 +6,37 @@ use std::time::Duration;
 use crate::bounds::{RECONNECT_FIRST, RECONNECT_MOST, REDIRECTS};
 use crate::config::is_address;
 
-/// The most coordinators that are kept in mind; a cluster has three or five.
+/// The maximum number of coordinators to remember. A cluster has three or five.
 const MAX_COORDINATORS: usize = 32;
 
-/// Where the leader may be. Pure: it decides, and somebody else connects and waits.
+/// Decides where to look for the leader. It is pure, and the caller connects and waits.
 #[derive(Debug)]
 pub(crate) struct LeaderFinder {
     configured: Vec<String>,
     learned: Vec<String>,
-    /// Where somebody said the leader is.
+    /// The leader's address according to the last redirect.
     hint: Option<String>,
     redirects: u32,
-    /// Place in the list of all addresses.
+    /// The index into the list of all addresses.
     next: usize,
     /// Addresses tried since the last pause.
     tried: usize,
-    /// Rounds in vain.
+    /// The number of unsuccessful rounds.
     rounds: u32,
 }
 
-/// What to do next.
+/// The next step in finding the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NextTry {
-    /// Connect.
+    /// Connect to this address.
     Address(String),
     /// Wait this long, then ask again.
     Pause(Duration),
 }
 
 impl LeaderFinder {
-    /// A finder that starts at a random one of the configured coordinators, so that workers do not all ask the same one.
+    /// Creates a finder that starts at a random configured coordinator, so that workers do not all
+    /// ask the same one.
     pub(crate) fn new(configured: Vec<String>, random: u64) -> Self {
         let count = configured.len().max(1) as u64;
         Self {
@@ -58,7 +59,7 @@ impl LeaderFinder {
             .collect()
     }
 
-    /// What to do next; `random` jitters a pause.
+    /// Returns the next step. `random` adds jitter to a pause.
     pub(crate) fn next(&mut self, random: u64) -> NextTry {
         if let Some(hint) = self.hint.take() {
             return NextTry::Address(hint);
@@ -75,11 +76,11 @@ impl LeaderFinder {
         let chosen = addresses.get(self.next % count).map(ToString::to_string);
         self.tried += 1;
         self.next = self.next.wrapping_add(1);
-        // The configuration is never empty: `WorkerConfig::check` sees to it.
+        // `WorkerConfig::check` guarantees that the list is not empty.
         NextTry::Address(chosen.unwrap_or_default())
     }
 
-    /// A coordinator said that it does not lead, and perhaps who does.
+    /// Records that a coordinator is not the leader, and which one may be.
     pub(crate) fn redirected(&mut self, leader: &str, coordinators: &[String]) {
         self.learn(coordinators);
         if is_address(leader) && self.redirects < REDIRECTS {
@@ -88,12 +89,13 @@ impl LeaderFinder {
         }
     }
 
-    /// A leader has taken the worker on.
+    /// Records that a leader has accepted the worker.
     pub(crate) fn welcomed(&mut self, coordinators: &[String]) {
         self.learn(coordinators);
     }
 
-    /// The stream to a leader has ended after a while. The next try comes at once, unless streams end as soon as they begin.
+    /// Records that the stream to the leader ended after `lasted`. The next attempt is immediate,
+    /// unless the stream was short-lived.
     pub(crate) fn lost(&mut self, lasted: Duration) {
         if lasted >= RECONNECT_MOST {
             self.redirects = 0;
@@ -115,7 +117,7 @@ impl LeaderFinder {
     }
 }
 
-/// Between half and all of a time that doubles with every round.
+/// Returns a backoff between half and all of a duration that doubles with every round.
 fn pause(rounds: u32, random: u64) -> Duration {
     let whole = RECONNECT_FIRST
         .saturating_mul(1 << rounds.min(8))

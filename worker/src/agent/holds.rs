@@ -1,4 +1,4 @@
-//! Ending and moving holds on members, for the leader.
+//! Releases and advances holds on members for the leader.
 
 use actix::{AsyncContext, Context, Handler};
 use holdfast_proto::v1::worker_message::Body;
@@ -16,7 +16,7 @@ impl Agent {
     pub(super) fn order_hold(&mut self, wire: v1::HoldOrder, context: &Context<Self>) {
         let order = match HoldOrder::try_from(wire) {
             Ok(order) => order,
-            // Without a legible member there is nobody to answer for.
+            // Without a valid member, no reply can be built.
             Err(fault) => return warn!(%fault, "cannot read what is to become of a hold"),
         };
         let Ok(permit) = Arc::clone(&self.hold_orders).try_acquire_owned() else {
@@ -31,7 +31,7 @@ impl Agent {
         tokio::task::spawn_local(async move {
             let outcome = carry_out(&shared, &order).await;
             drop(permit);
-            // An agent that is gone will be asked again.
+            // If the agent is gone, the leader will repeat the order.
             let _ = agent.send(HoldDone(answer(&order, outcome))).await;
         });
     }

@@ -1,4 +1,4 @@
-//! What the leader says.
+//! Handles messages from the leader.
 
 use actix::{AsyncContext, Context, Handler};
 use holdfast_proto::v1::leader_message::Body;
@@ -69,7 +69,8 @@ impl Agent {
         }
     }
 
-    /// Leases that were announced and went between Hello and Welcome: the leader believes that they go on.
+    /// Releases the leases that were announced in Hello but ended before Welcome. The leader still
+    /// considers them active.
     fn settle_introduced(&mut self) {
         let gone: Vec<Lease> = self
             .introduced
@@ -83,7 +84,7 @@ impl Agent {
         }
     }
 
-    /// Sends every unanswered report over the new stream.
+    /// Resends every unacknowledged report over the new stream.
     fn send_again(&mut self) {
         let reports: Vec<v1::TaskReport> = self
             .held
@@ -96,7 +97,7 @@ impl Agent {
         }
     }
 
-    /// Tells the leader that a lease cannot be worked on.
+    /// Reports to the leader that this worker cannot run a lease.
     fn refuse(&mut self, lease: Lease, fault: Fault) {
         warn!(%lease, %fault, "refusing a lease");
         self.say_of(lease, LeaseReportBody::Failed { fault });
@@ -170,14 +171,15 @@ impl Agent {
                 wire_to_fault,
             );
             info!(%lease, %fault, "the leader refused a report, dropping its task");
-            // A lease that is over is confirmed to be over; a report that contradicts what is known ends the task for good.
+            // Confirm the release of a stale lease. A report that contradicts the leader's state
+            // fails the task permanently.
             let last_word = match fault.code {
                 ErrorCode::StaleEpoch => LeaseReportBody::Released,
                 _ => LeaseReportBody::Failed {
                     fault: for_good(fault.clone()),
                 },
             };
-            // A receiver that is gone has nothing to learn.
+            // If the receiver is gone, the result is not needed.
             let _ = pending.ack.send(Ack::Refused(fault));
             self.drop_lease(lease, Some(last_word));
             return;
@@ -223,13 +225,13 @@ impl Handler<Inbound> for Agent {
             Body::HoldOrder(release) => self.order_hold(release, context),
             Body::CheckOrder(order) => self.order_check(order, context),
             Body::StoreCheckOrder(order) => self.order_store_check(order, context),
-            // These never come in the middle of a stream: the link ends it instead.
+            // These never arrive mid-stream, because the link ends the stream instead.
             Body::Welcome(_) | Body::NotLeader(_) | Body::Dismissed(_) => {}
         }
     }
 }
 
-/// The error of a report that is refused however often it is made: nobody is to be waited for.
+/// Makes an error non-retryable. A refused report would be refused again, so waiting cannot help.
 fn for_good(fault: Fault) -> Fault {
     match fault.is_retryable() {
         true => Fault {

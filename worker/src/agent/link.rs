@@ -1,4 +1,4 @@
-//! Keeps one stream to the leader, whoever that is.
+//! Maintains one stream to the current leader.
 
 use actix::Addr;
 use holdfast_env::LogLimit;
@@ -23,17 +23,17 @@ use super::messages::{Dismissal, GetHello, Inbound, SessionEnded, SessionStart};
 use crate::bounds::{OUTBOX_SPARE, SESSION_DEADLINE, TASKS_PER_SLOT, WELCOME_DEADLINE};
 use crate::core::Core;
 
-/// How an attempt to work for a leader ended.
+/// The outcome of one attempt to connect to a leader.
 enum LinkEnd {
-    /// Nobody there, or nobody who answers.
+    /// The coordinator is unreachable or did not respond.
     Unreachable(Fault),
-    /// Somebody else leads.
+    /// Another coordinator is the leader.
     NotLeader(v1::NotLeader),
-    /// This worker may not take part.
+    /// The leader rejected this worker.
     Dismissed(Fault),
-    /// A leader had taken this worker on, and the stream broke.
+    /// The leader had accepted this worker, but the stream broke.
     Lost(Fault),
-    /// The agent is gone, or has said goodbye: nobody wants a stream.
+    /// The agent is gone or has sent Goodbye, so no stream is needed.
     Unwanted,
 }
 
@@ -61,7 +61,7 @@ impl LeaderLink {
         }
     }
 
-    /// Runs until the agent is gone or this worker is dismissed for good.
+    /// Runs until the agent is gone or this worker is permanently dismissed.
     pub(super) async fn run(mut self) {
         loop {
             let address = match self.finder.next(self.shared.env.entropy.next_u64()) {
@@ -94,9 +94,10 @@ impl LeaderLink {
         }
     }
 
-    /// One try, and if it succeeds one whole stream.
+    /// Makes one connection attempt and, if it succeeds, serves the stream until it ends.
     async fn session(&mut self, address: &str) -> LinkEnd {
-        // Taken before the Hello exists: the fence must count from no later than its sending.
+        // Read the clock before building the Hello. The fence must count from no later than its
+        // send time.
         let hello_sent = self.shared.env.clock.monotonic();
         let Ok(Some(hello)) = self.agent.send(GetHello).await else {
             return LinkEnd::Unwanted;
@@ -159,7 +160,7 @@ impl LeaderLink {
         queue: mpsc::Receiver<v1::WorkerMessage>,
     ) -> Result<Streaming<v1::LeaderMessage>, Fault> {
         let options = ChannelOptions {
-            // The call is the stream, and lasts.
+            // The call is the long-lived stream itself.
             call_timeout: None,
             keep_alive_interval: Duration::from_secs(1),
             ..ChannelOptions::default()
@@ -177,7 +178,8 @@ impl LeaderLink {
         }
     }
 
-    /// Passes on what the leader says, until the stream ends or is cut. The agent's mailbox paces the stream.
+    /// Forwards the leader's messages to the agent until the stream ends or is cut. The agent's
+    /// mailbox provides backpressure.
     async fn listen(
         &self,
         session: u64,
@@ -202,7 +204,7 @@ impl LeaderLink {
         }
     }
 
-    /// The next message with a body this version knows.
+    /// Returns the next message whose body this version understands.
     async fn receive(&self, inbound: &mut Streaming<v1::LeaderMessage>) -> Result<Body, Fault> {
         loop {
             match inbound.message().await {
@@ -216,7 +218,8 @@ impl LeaderLink {
                     }
                     return Ok(body);
                 }
-                // A newer leader's message: it must not rely on an older worker's understanding it.
+                // Skip a message from a newer leader, which must not rely on older workers
+                // understanding it.
                 Ok(Some(v1::LeaderMessage { body: None, .. })) => {}
                 Ok(None) => return Err(broken("the coordinator ended the stream")),
                 Err(status) => return Err(status_to_fault(&status, CallKind::Repeatable)),

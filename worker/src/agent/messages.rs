@@ -1,4 +1,4 @@
-//! What the agent is told.
+//! The messages that the agent receives.
 
 use actix::Message;
 use holdfast_proto::{CheckAnswer, HoldAnswer, Lease, LeaseReport, v1};
@@ -7,29 +7,29 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-/// Asks for the Hello of a new stream; `None`: this worker wants none any more.
+/// Requests the Hello for a new stream. `None` means that this worker wants no more streams.
 #[derive(Message)]
 #[rtype(result = "Option<v1::Hello>")]
 pub(crate) struct GetHello;
 
-/// A leader has taken this worker on.
+/// A leader has accepted this worker.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct SessionStart {
-    /// Which stream; they count up.
+    /// The stream's number, which increases with each stream.
     pub(crate) session: u64,
     /// The leader's address.
     pub(crate) leader: String,
-    /// When the Hello was sent at the earliest, on the monotonic clock.
+    /// The earliest monotonic time at which the Hello was sent.
     pub(crate) hello_sent: Duration,
     pub(crate) welcome: v1::Welcome,
-    /// Where messages to the leader go; dropping it ends the stream in order.
+    /// The queue of messages to the leader. Dropping it closes the stream cleanly.
     pub(crate) outbox: mpsc::Sender<v1::WorkerMessage>,
     /// Cuts the stream.
     pub(crate) cut: CancellationToken,
 }
 
-/// A message of the leader.
+/// A message from the leader.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Inbound {
@@ -44,13 +44,13 @@ pub(crate) struct SessionEnded {
     pub(crate) session: u64,
 }
 
-/// The leader does not want this worker.
+/// The leader has rejected this worker.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Dismissal(pub(crate) Fault);
 
-/// A report of a task. It is sent now or, without a leader, when there is one again. Dropping `ack` unanswered says that the task has no
-/// lease any more.
+/// A task's report. It is sent now, or as soon as there is a leader. Dropping `ack` unanswered
+/// signals that the task has lost its lease.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct SubmitReport {
@@ -58,31 +58,31 @@ pub(crate) struct SubmitReport {
     pub(crate) ack: oneshot::Sender<Ack>,
 }
 
-/// What the leader answered to a report.
+/// The leader's response to a report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Ack {
-    /// It counts.
+    /// The report was accepted.
     Accepted,
-    /// It does not, and the task has no lease any more.
+    /// The report was refused, and the task has lost its lease.
     Refused(Fault),
 }
 
-/// A task is gone, with everything that belonged to it.
+/// A task and all its resources are gone.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct TaskGone(pub(crate) Lease);
 
-/// What was ordered has been done to a hold, or not.
+/// The outcome of an order for a hold.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct HoldDone(pub(crate) HoldAnswer);
 
-/// A member was looked at, or could not be.
+/// The outcome of a member check.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct CheckDone(pub(crate) CheckAnswer);
 
-/// A store was tried out, or could not be.
+/// The outcome of a store check.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct StoreCheckDone(pub(crate) v1::StoreCheckDone);

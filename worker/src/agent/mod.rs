@@ -1,15 +1,20 @@
-//! The agent: one actor that speaks for the worker. It keeps the stream to the leader, the leases, and the worker's own fence.
+//! The agent, which is the actor that represents the worker. It maintains the stream to the leader,
+//! the leases and the worker's fence.
 //!
 //! # Invariants
-//! * A task runs only under a lease that the leader granted or confirmed, and no longer than the fence allows ([`fence`]).
-//! * Per lease at most one report is unacknowledged; it is sent again over a new stream until it is answered.
-//! * No two tries run under one lease ([`crate::core::BegunLeases`]).
+//! * A task runs only under a lease that the leader granted or confirmed, and no longer than the
+//!   fence allows ([`fence`]).
+//! * At most one report per lease is unacknowledged. It is resent over each new stream until it is
+//!   acknowledged.
+//! * No two attempts run under one lease ([`crate::core::BegunLeases`]).
 //!
 //! # Concurrency
-//! One thread. Whatever waits is a task of its own that tells the agent by message; no handler waits for the outside.
+//! The agent runs on one thread, and no handler waits for I/O. Anything that waits runs as a
+//! separate task and replies by message.
 //!
 //! # Crash consistency
-//! Nothing here is durable. A restarted agent holds nothing, says so in its Hello, and gives back what the leader then grants again.
+//! Nothing here is durable. A restarted agent holds no leases, reports that in its Hello, and
+//! releases any that the leader grants again.
 
 mod agent_actor;
 mod checks;

@@ -1,4 +1,5 @@
-//! Trying stores out for the leader: writing, reading back, looking for what other workers wrote, and removing.
+//! Tests stores for the leader: writes a probe, reads it back, looks for other workers' probes, and
+//! removes it.
 
 use actix::{AsyncContext, Context, Handler};
 use holdfast_proto::v1::worker_message::Body;
@@ -47,7 +48,7 @@ impl Agent {
                 }
             };
             drop(permit);
-            // An agent that is gone has nobody to answer to.
+            // If the agent is gone, the result is not needed.
             let _ = agent.send(StoreCheckDone(done)).await;
         });
     }

@@ -1,4 +1,4 @@
-//! What a task is doing right now, for people.
+//! A task's current activity, for display.
 
 use holdfast_env::Clock;
 use holdfast_proto::{Lease, v1};
@@ -12,11 +12,11 @@ struct ActivityState {
     doing: String,
     in_flight_bytes: u64,
     moved: Duration,
-    /// What was seen last of how often the steps have changed.
+    /// The last observed value of the steps' change counter.
     changes: u64,
 }
 
-/// What a task is doing right now. Written by its stages, read for heartbeats.
+/// A task's current activity. Its stages write it, and heartbeats read it.
 #[derive(Debug, Clone)]
 pub(crate) struct Activity {
     clock: Arc<dyn Clock>,
@@ -46,23 +46,23 @@ impl Activity {
         state
     }
 
-    /// Where a source says how far it is.
+    /// Returns the handle through which a source reports its progress.
     pub(crate) fn steps(&self) -> Steps {
         self.steps.clone()
     }
 
-    /// The task has begun something else.
+    /// Records the task's new activity.
     pub(crate) fn doing(&self, what: impl Into<String>) {
         self.moved().doing = what.into();
     }
 
-    /// Bytes were read that no checkpoint covers yet.
+    /// Records bytes that were read but are not yet checkpointed.
     pub(crate) fn read(&self, bytes: u64) {
         let mut state = self.moved();
         state.in_flight_bytes = state.in_flight_bytes.saturating_add(bytes);
     }
 
-    /// A checkpoint was acknowledged; `ahead` bytes after it were read already.
+    /// Records an acknowledged checkpoint. `ahead` bytes beyond it have already been read.
     pub(crate) fn committed(&self, ahead: u64) {
         self.moved().in_flight_bytes = ahead;
     }

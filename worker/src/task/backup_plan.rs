@@ -1,4 +1,4 @@
-//! Planning a backup of one member.
+//! Plans the backup of one member.
 
 use holdfast_source::Source;
 use holdfast_types::{BackupSpec, ByteCount, ErrorCode, Fault, Position, Relation, Target};
@@ -10,7 +10,7 @@ use super::plan_batches::PlanBatches;
 use super::window::window_of;
 use crate::bounds::{SOURCE_CALL_DEADLINE, SOURCE_SCAN_DEADLINE};
 
-/// Places the hold, describes the member as of the layer's end, and cuts it into spans.
+/// Places the hold, describes the member as of the layer's end, and splits it into spans.
 pub(super) async fn run(
     context: &TaskContext,
     spec: &BackupSpec,
@@ -20,7 +20,8 @@ pub(super) async fn run(
     let name = context.member(member)?.name.clone();
     let source = context.source(spec.kind, member)?;
     let end = Position::from(spec.end);
-    // First the clock: whatever is committed from now on lies after the end, which is then settled.
+    // Advance the member's clock first. All later commits then lie after the end, so the state at
+    // the end is fixed.
     let doing = format!("asking member {name} for its position");
     context
         .read(&doing, SOURCE_CALL_DEADLINE, source.position(end))
@@ -51,11 +52,12 @@ pub(super) async fn run(
     batches.finish().await
 }
 
-/// The relations that the layer holds of the member, sorted by id.
+/// Returns the member's relations that belong in the layer, sorted by id.
 async fn describe(source: &Arc<dyn Source>, spec: &BackupSpec) -> Result<Vec<Relation>, Fault> {
     let end = Position::from(spec.end);
     let mut relations = match source.describe(&spec.target, end).await {
-        // One member of several need not have all that is asked for. Whether anybody has it is for the leader to see.
+        // With several members, one need not have every target. The leader checks that some member
+        // has each.
         Err(fault) if fault.code == ErrorCode::NotFound && spec.members.len() > 1 => {
             let mut all = source.describe(&Target::Source, end).await?;
             all.retain(|relation| spec.target.covers(&relation.name));
@@ -75,7 +77,7 @@ async fn describe(source: &Arc<dyn Source>, spec: &BackupSpec) -> Result<Vec<Rel
     Ok(relations)
 }
 
-/// The relation of a span, from the source itself if the grant does not bring it.
+/// Looks up a span's relation at the source, for grants that do not include it.
 pub(super) async fn find_relation(
     source: &Arc<dyn Source>,
     spec: &BackupSpec,

@@ -1,4 +1,4 @@
-//! Backing up one span: part by part, from the committed frontier.
+//! Backs up one span part by part, starting at the committed frontier.
 
 use holdfast_collection::DataName;
 use holdfast_proto::SpanWork;
@@ -44,7 +44,7 @@ pub(super) async fn run(
     store_parts(context, spec, span, &reader, &reading).await
 }
 
-/// Makes what a reader gives of a span durable, part by part.
+/// Stores and checkpoints a reader's output for a span, part by part.
 pub(super) async fn store_parts<R>(
     context: &TaskContext,
     spec: &BackupSpec,

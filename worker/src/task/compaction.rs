@@ -1,7 +1,9 @@
-//! Compacting: layers of a chain are merged into one. The source is not asked; what is read is in the collection already.
+//! Compaction, which merges layers of a chain into one. It reads only the collection, not the
+//! source.
 //!
-//! The layer that comes of it is the one that an incremental would have been that was taken at the end of the last merged layer, on the one before the
-//! first: of every key the newest version in between, deletions included, unless the relation was made in between.
+//! The result equals a single incremental from the start of the first merged layer to the end of
+//! the last. It contains the newest version of every key in that period. Deletions are included,
+//! unless the relation was created in that period.
 
 use holdfast_proto::SpanWork;
 use holdfast_types::{BackupSpec, ByteCount};
@@ -14,7 +16,7 @@ use super::merge_reader::{MergeReader, MergeRequest};
 use super::restore_plan::report_spans;
 use super::window::window_of;
 
-/// Cuts what the layers hold of one member into spans.
+/// Splits one member's data in the layers into spans.
 pub(super) async fn plan(
     context: &TaskContext,
     member: u32,

@@ -29,16 +29,16 @@ pub(crate) struct TaskContext {
     pub(crate) shared: Arc<Core>,
     pub(crate) grant: Arc<Grant>,
     pub(crate) agent: Addr<Agent>,
-    /// Cancelled when the task is to end in order.
+    /// Cancelled to stop the task gracefully.
     pub(crate) stop: CancellationToken,
-    /// Cancelled when the task has no lease any more.
+    /// Cancelled when the task loses its lease.
     pub(crate) abort: CancellationToken,
     pub(crate) activity: Activity,
     /// Seals this task's span bounds. The ledger compares them, so the key must not change.
     pub(crate) bound_key: ClusterKey,
-    /// Number of the last report.
+    /// The sequence number of the last report.
     pub(crate) sequence: Arc<AtomicU64>,
-    /// Counts whatever still exists of the task.
+    /// Tracks the task's remaining stages and futures.
     pub(crate) alive: TaskTracker,
 }
 
@@ -71,7 +71,7 @@ impl TaskContext {
         self.stage(Reporter::new(self))
     }
 
-    /// Waits for something that changes nothing outside; it is given up as soon as the task is told to stop.
+    /// Awaits an operation without side effects. It is abandoned as soon as the task is stopped.
     pub(crate) async fn read<T>(
         &self,
         doing: &str,
@@ -87,8 +87,8 @@ impl TaskContext {
         }
     }
 
-    /// Waits for something that writes. A write in flight is not given up at once when the task is told to stop, for a store may finish
-    /// what nobody waits for; but it is given up after [`STOP_DRAIN`].
+    /// Awaits a write. If the task is stopped, the write gets [`STOP_DRAIN`] to finish before it is
+    /// abandoned, because a store may complete an abandoned write.
     pub(crate) async fn write<T>(
         &self,
         doing: &str,
@@ -110,8 +110,9 @@ impl TaskContext {
         }
     }
 
-    /// Waits for a long piece of work that writes now and then, and shares `writing` while it does. When the task is told to stop, no more writes are
-    /// begun, and the work is given up when those under way have ended, or after [`STOP_DRAIN`].
+    /// Awaits a long operation that writes occasionally and holds `writing` shared during each
+    /// write. If the task is stopped, no new writes start. The operation is abandoned when those in
+    /// flight end, or after [`STOP_DRAIN`].
     pub(crate) async fn drive<T>(
         &self,
         doing: &str,
@@ -132,7 +133,7 @@ impl TaskContext {
         }
     }
 
-    /// What came of something that had a deadline.
+    /// Converts the outcome of an operation with a deadline.
     fn in_time<T>(
         &self,
         doing: &str,
@@ -155,7 +156,7 @@ impl TaskContext {
         }
     }
 
-    /// The number of the store that takes the data of the task.
+    /// Returns the number of the store that receives the task's data.
     fn store(&self) -> u16 {
         let member = match &self.grant.work {
             Work::Plan { member, .. } | Work::Finish { member, .. } | Work::Revert { member } => {
@@ -175,7 +176,8 @@ impl TaskContext {
         Ok(())
     }
 
-    /// Sends a report and waits until it counts. There is no deadline but the fence: without an answer nothing may go on.
+    /// Sends a report and waits for its acknowledgement. The fence is the only deadline, because
+    /// nothing may continue without a response.
     pub(crate) async fn report(
         &self,
         reporter: &StageHandle<Reporter>,
@@ -199,7 +201,7 @@ impl TaskContext {
         self.report(&self.reporter(), body).await
     }
 
-    /// The member that a piece of work is about.
+    /// Returns the job's member at `index`.
     pub(crate) fn member(&self, index: u32) -> Result<&MemberRecord, Fault> {
         let members = self.grant.spec.members();
         members.get(index as usize).copied().ok_or_else(|| {
@@ -213,7 +215,7 @@ impl TaskContext {
         })
     }
 
-    /// A client of that member.
+    /// Returns a client for the member at `index`.
     pub(crate) fn source(&self, kind: SourceKind, index: u32) -> Result<Arc<dyn Source>, Fault> {
         let member = self.member(index)?;
         self.shared
@@ -222,7 +224,7 @@ impl TaskContext {
             .map_err(|fault| fault.context(format_args!("member {}", member.name)))
     }
 
-    /// A client of that member, whose history is a log.
+    /// Returns a client for the log-based member at `index`.
     pub(crate) fn logged(
         &self,
         kind: SourceKind,
@@ -235,7 +237,7 @@ impl TaskContext {
             .map_err(|fault| fault.context(format_args!("member {}", member.name)))
     }
 
-    /// The job's collection, which must exist, to read from it.
+    /// Opens the job's collection for reading. It must exist.
     pub(crate) async fn collection(&self) -> Result<CollectionStore, Fault> {
         let spec = &self.grant.spec;
         let store = (self.shared).open_existing(spec.collection(), spec.access());
@@ -256,7 +258,7 @@ impl TaskContext {
         self.framed(store.await?.for_locality(place)?)
     }
 
-    /// With the key of the job's chain, if that is encrypted.
+    /// Adds the chain's key to the store, if the chain is encrypted.
     fn framed(&self, store: CollectionStore) -> Result<CollectionStore, Fault> {
         let key = self.grant.spec.encryption();
         Ok(store.with_envelope(envelope(&self.shared, key)?))
@@ -266,7 +268,7 @@ impl TaskContext {
         self.bound_key.seal_bound(key)
     }
 
-    /// A range of keys, from its sealed bounds.
+    /// Decrypts a key range from its sealed bounds.
     pub(crate) fn open_range(
         &self,
         start: &SealedBytes,
@@ -281,7 +283,8 @@ impl TaskContext {
     }
 }
 
-/// How the objects of a job's chain are framed. The key came with the lease, sealed with the cluster key; no other is asked for.
+/// Returns the envelope for the objects of a job's chain. It uses only the key from the lease,
+/// which is sealed with the cluster key.
 pub(crate) fn envelope(shared: &Core, key: Option<&ChainKey>) -> Result<Envelope, Fault> {
     let Some(key) = key else {
         return Ok(Envelope::Clear);
@@ -292,7 +295,7 @@ pub(crate) fn envelope(shared: &Core, key: Option<&ChainKey>) -> Result<Envelope
     DataKey::from_slice(&secret).map(Envelope::Sealed)
 }
 
-/// A part size that this worker can hold.
+/// Clamps a part size to the range that this worker supports.
 pub(crate) fn part_limit(asked: u64) -> u64 {
     asked.clamp(PART_LEAST, PART_MOST)
 }

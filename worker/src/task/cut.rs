@@ -1,22 +1,23 @@
-//! Cutting what layers hold of a relation into spans of a restore.
+//! Splits a relation's data in the layers into the spans of a restore.
 
 use bytes::Bytes;
 use holdfast_types::{ByteCount, KeyRange};
 
 use crate::bounds::BOUND_LENGTH;
 
-/// Pieces that a span consists of, about. More make spans more even and take more memory.
+/// The approximate number of pieces per span. More pieces make spans more even but need more
+/// memory.
 const GRAIN: u64 = 16;
 
-/// Where something starts, and how much there is from there on.
+/// A start key and the number of bytes from there on.
 #[derive(Debug)]
 struct WeightedRange {
     start: Bytes,
     weight: u64,
 }
 
-/// Gathers where the objects of all layers start, and cuts the key space there. Small neighbours of one layer count as one, so that memory goes
-/// with the number of spans and not with that of objects.
+/// Collects the start keys of all layers' objects and splits the key space at them. Small adjacent
+/// objects of one layer are combined, so memory grows with the number of spans instead of objects.
 #[derive(Debug)]
 pub(crate) struct Cutter {
     span_size: u64,
@@ -26,7 +27,7 @@ pub(crate) struct Cutter {
 }
 
 impl Cutter {
-    /// For spans of about so many bytes.
+    /// Creates a cutter for spans of about `span_size` bytes.
     pub(crate) fn new(span_size: ByteCount) -> Self {
         Self {
             span_size: span_size.0.max(1),
@@ -35,7 +36,7 @@ impl Cutter {
         }
     }
 
-    /// Adds an object of the present layer; they come in order.
+    /// Adds an object of the current layer. Objects must arrive in key order.
     pub(crate) fn add(&mut self, start: &Bytes, weight: ByteCount) {
         if let Some(last) = self.pieces.last_mut()
             && self.growing
@@ -51,12 +52,13 @@ impl Cutter {
         });
     }
 
-    /// The present layer has no more objects.
+    /// Ends the current layer.
     pub(crate) fn end_layer(&mut self) {
         self.growing = false;
     }
 
-    /// Spans from the open start to the open end, without gap or overlap, each with its bytes. None if nothing was added.
+    /// Returns spans that cover the whole key space without gaps or overlaps, each with its size.
+    /// The result is empty if nothing was added.
     pub(crate) fn cut(mut self) -> Vec<(KeyRange, ByteCount)> {
         self.pieces
             .sort_by(|left, right| left.start.cmp(&right.start));

@@ -1,4 +1,4 @@
-//! How far a span is done.
+//! Tracks the progress of a span.
 
 use holdfast_proto::{LeaseReportBody, SpanWork};
 use holdfast_types::{ByteCount, Findings, ObjectRef, RowCount, SealedBytes, SettledDatabase};
@@ -10,13 +10,13 @@ pub(crate) struct SpanProgress {
     pub(crate) read: ByteCount,
     pub(crate) written: ByteCount,
     pub(crate) rows: RowCount,
-    /// With the last part of a settling span: where its database ended, and what the layer holds of it.
+    /// For the last part of a settling span, the database's end and its contents in the layer.
     pub(crate) settled: Option<SettledDatabase>,
-    /// Of a verification: what was damaged.
+    /// For a verification, the damaged objects.
     pub(crate) findings: Findings,
 }
 
-/// How far a span is done: where its next checkpoint starts.
+/// The progress of a span, which is the start of its next checkpoint.
 #[derive(Debug)]
 pub(crate) struct Frontier {
     at: SealedBytes,
@@ -24,7 +24,7 @@ pub(crate) struct Frontier {
 }
 
 impl Frontier {
-    /// As the grant says.
+    /// Starts at the frontier in the grant.
     pub(crate) fn of(span: &SpanWork) -> Self {
         Self {
             at: span.frontier.clone(),
@@ -32,7 +32,8 @@ impl Frontier {
         }
     }
 
-    /// The checkpoint of a part that ends before `to`, or, with `None`, where the span does. The next one starts there.
+    /// Returns the checkpoint of a part that ends before `to`, or at the span's end if `to` is
+    /// `None`. The next checkpoint starts there.
     pub(crate) fn checkpoint(
         &mut self,
         to: Option<SealedBytes>,

@@ -1,21 +1,21 @@
-//! Why a flow ends before its work is done.
+//! The reasons why a task ends early.
 
 use holdfast_types::{ErrorCode, Fault};
 
-/// Why a flow ends before its work is done.
+/// The reason why a task ends early.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Halt {
-    /// It was told to, or the fence closed: the lease is given back.
+    /// The task was stopped or the fence closed. The lease is released.
     Stopped,
-    /// There is no lease any more: nobody is to be told.
+    /// The lease is gone, so nothing is reported.
     Dropped,
-    /// An error: the leader is told.
+    /// An error, which is reported to the leader.
     Failed(Fault),
 }
 
 impl From<Fault> for Halt {
     fn from(fault: Fault) -> Self {
-        // Only the fence says this on a worker's side.
+        // Within a worker, only the fence produces this code.
         if fault.code == ErrorCode::StaleEpoch {
             Self::Stopped
         } else {

@@ -1,7 +1,8 @@
-//! What the layers of a job hold, read once per worker and kept for its next tasks.
+//! Caches the metadata of a job's layers, so that each worker reads it once for all its tasks.
 //!
-//! Bounds: the manifests of at most [`CACHED_JOBS`] jobs, and at most [`CACHED_ENTRIES`] entries of file lists. What does not fit is read
-//! again when it is needed, and only the part of it that a span needs.
+//! The cache holds the manifests of at most [`CACHED_JOBS`] jobs, and at most [`CACHED_ENTRIES`]
+//! file list entries. Anything that does not fit is reread on demand, keeping only the part that a
+//! span needs.
 
 use futures::StreamExt;
 use holdfast_collection::CollectionStore;
@@ -24,13 +25,14 @@ pub(crate) struct JobLayers {
     pub(crate) store: CollectionStore,
     /// Oldest first, as the specification lists them.
     pub(crate) layers: Vec<Layer>,
-    /// What a restore or a compaction finds in them.
+    /// The plan of a restore or compaction.
     plan: Option<RestorePlan>,
-    /// Of a source whose history is a log: what was read of the layers.
+    /// For a log-based source, the data already read from the layers.
     pub(super) listings: Listings,
 }
 
-/// Objects of one relation, in the order of their keys, of one layer after another, the newest first.
+/// One relation's objects, grouped by layer with the newest first, and sorted by key within each
+/// layer.
 pub(crate) type RelationEntries = Vec<(LayerPath, Vec<ManifestEntry>)>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +51,8 @@ struct CachedLayers {
     entries: VecDeque<(EntriesKey, Arc<RelationEntries>)>,
 }
 
-/// Caches the contents of a job's layers. Tasks that want the same thing wait for the one that reads it.
+/// Caches the contents of a job's layers. Tasks that need the same data wait for the one that is
+/// reading it.
 #[derive(Debug, Default)]
 pub(crate) struct LayerCache(Mutex<CachedLayers>);
 
@@ -82,7 +85,8 @@ impl LayerCache {
         Ok(layers)
     }
 
-    /// The objects that hold a relation's keys of a range; perhaps others of the relation too.
+    /// Returns the objects that contain a relation's keys in `range`. It may include other objects
+    /// of the relation.
     pub(crate) async fn entries(
         &self,
         context: &TaskContext,
@@ -135,7 +139,7 @@ impl JobLayers {
         Self::of_spec(store, &context.grant.spec).await
     }
 
-    /// The layers that a job of this specification reads.
+    /// Loads the layers that a job with this specification reads.
     pub(super) async fn of_spec(store: CollectionStore, spec: &JobSpec) -> Result<Self, Fault> {
         let parent;
         let (wanted, restore) = match spec {
@@ -145,7 +149,7 @@ impl JobLayers {
                 parent = spec.merged().to_vec();
                 (&parent, None)
             }
-            // A source whose history is a log goes on from what the parent layer says of it.
+            // A log-based source continues from the state recorded in the parent layer.
             JobSpec::Backup(spec) => {
                 let named = spec.parent.iter();
                 parent = named
@@ -153,7 +157,7 @@ impl JobLayers {
                     .collect();
                 (&parent, None)
             }
-            // No worker takes part in it.
+            // No worker takes part in an expiry.
             JobSpec::Expire(_) => {
                 parent = Vec::new();
                 (&parent, None)
@@ -167,7 +171,7 @@ impl JobLayers {
         let plan = match restore {
             None if is_compaction => Some(RestorePlan::of_merged(&layers)?),
             None => None,
-            // What is restored of it, only the source knows; but its layers are a chain.
+            // Only the source knows what to restore, but the layers must still form a chain.
             Some(spec) if spec.kind.is_logged() => {
                 let chain = Chain::assemble(layers.clone())?;
                 chain.check_contiguous()?;
@@ -201,7 +205,7 @@ impl JobLayers {
         })
     }
 
-    /// What is restored of a member.
+    /// Returns the restore plan of a member.
     pub(crate) fn member(&self, name: &MemberName) -> Result<&MemberPlan, Fault> {
         let members = self.plan.iter().flat_map(|plan| &plan.members);
         members
@@ -215,7 +219,7 @@ impl JobLayers {
             })
     }
 
-    /// A relation that is restored of a member.
+    /// Returns a member's plan and one of its restored relations.
     pub(crate) fn relation(
         &self,
         member: &MemberName,
@@ -232,12 +236,12 @@ impl JobLayers {
         })
     }
 
-    /// The layers that have a say in a relation, newest first.
+    /// Returns the layers that contribute to a relation, newest first.
     pub(crate) fn layers_of(&self, relation: &RestoreRelation) -> impl Iterator<Item = &Layer> {
         self.layers.iter().skip(relation.first_layer).rev()
     }
 
-    /// A relation's objects that overlap a range; `None` if there are more than `most`.
+    /// Returns a relation's objects that overlap `range`, or `None` if there are more than `most`.
     async fn entries_of(
         &self,
         member: u16,
@@ -275,7 +279,7 @@ fn not_the_chain() -> Fault {
     .hint("list the chain's layers with `holdfast backups show`, and start the restore again")
 }
 
-/// A layer's manifest, if it is still the one that the job was planned on.
+/// Loads a layer's manifest, and checks that it is still the one that the job was planned on.
 async fn load_layer(
     store: &CollectionStore,
     path: &LayerPath,

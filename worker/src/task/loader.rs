@@ -40,7 +40,8 @@ impl Stage for Loader {
         let mut rows = rows.into_iter().peekable();
         let batches = std::iter::from_fn(|| next_batch(&mut rows));
         let this = &*self;
-        // Several at once, so that a source that syncs its disk for each finds the next ones waiting and syncs once for all.
+        // Send several batches concurrently, so that a source that syncs after each can group them
+        // into one sync.
         stream::iter(batches)
             .map(|batch| async move {
                 this.gate.check()?;
@@ -52,7 +53,7 @@ impl Stage for Loader {
     }
 }
 
-/// Rows for one call; `None` at the end.
+/// Returns the rows for the next call, or `None` at the end.
 fn next_batch(rows: &mut Peekable<IntoIter<Row>>) -> Option<RowBatch> {
     let mut batch = Vec::new();
     let mut bytes = 0;

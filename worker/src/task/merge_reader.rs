@@ -21,26 +21,28 @@ use super::stage::Stage;
 use crate::agent::Gate;
 use crate::bounds::MANIFEST_DEADLINE;
 
-/// Blocks that are decoded at once, about a megabyte of rows.
+/// The number of blocks decoded at once, about a megabyte of rows.
 const BLOCKS: usize = 16;
 
-/// What is merged.
+/// The inputs of a merge.
 pub(crate) struct MergeRequest {
-    /// Objects per layer, newest first, in the order of their keys.
+    /// The objects of each layer in key order, with the newest layer first.
     pub(crate) layers: Vec<(LayerPath, Vec<ManifestEntry>)>,
-    /// The keys wanted.
+    /// The key range to read.
     pub(crate) range: KeyRange,
     /// The position that is restored.
     pub(crate) as_of: Position,
-    /// Whether deletions are wanted too: what is made of the rows stands on older layers.
+    /// Whether to keep deletions, because the output will apply on top of older layers.
     pub(crate) deletions: bool,
-    /// Stored bytes that may be held of open objects. Objects that fit are read whole, with their full digest compared; larger ones are read
-    /// block by block, each compared with an index whose digest and totals were.
+    /// The memory budget for open objects, in stored bytes. Objects that fit are read whole and
+    /// checked against their full digest. Larger ones are read block by block. Each block is
+    /// checked against the index, whose digest and totals are verified first.
     pub(crate) memory: u64,
 }
 
 impl MergeRequest {
-    /// What holds the rest of a span in the layers of the job, by the member's name in them; and the relation that it is of.
+    /// Finds the objects in the job's layers that contain the rest of a span, and the span's
+    /// relation. `member` is the member's name in those layers.
     pub(super) async fn find(
         context: &TaskContext,
         member: &MemberName,
@@ -73,8 +75,9 @@ impl MergeRequest {
     }
 }
 
-/// Gives the rows of a range as of a position, part by part, from all layers: of every key the newest version, deletions left out unless they are wanted. Of each
-/// layer one object is open at a time.
+/// Merges all layers into the rows of a range as of a position, part by part. It returns the newest
+/// version of every key, and omits deletions unless they are requested. One object per layer is
+/// open at a time.
 pub(crate) struct MergeReader {
     store: CollectionStore,
     env: Env,
@@ -137,7 +140,8 @@ impl MergeReader {
         }
     }
 
-    /// Gives the merger a layer's next rows, or says that there are none. The stored bytes that were read for it.
+    /// Feeds a layer's next rows to the merger, or signals the layer's end. Returns the stored
+    /// bytes read.
     async fn feed(&mut self, layer: usize) -> Result<u64, Fault> {
         let Some(cursor) = self.layers.get_mut(layer) else {
             self.merger.end(layer);
@@ -209,7 +213,7 @@ async fn open(
     Ok((OpenObject::Streamed(opened.read(range.clone())), bytes))
 }
 
-/// The next rows of an object, in the range; `None` at its end.
+/// Returns an object's next rows within the range, or `None` at its end.
 async fn next_rows(
     env: &Env,
     open: &mut OpenObject,
@@ -265,7 +269,7 @@ fn decode(
 }
 
 impl Stage for MergeReader {
-    /// Logical bytes after which the part, or the piece of one, is closed.
+    /// The logical size in bytes at which the part, or piece of a part, ends.
     type Input = u64;
     type Output = Part;
     const NAME: &'static str = "reader";

@@ -1,22 +1,30 @@
-//! Tasks: what is done under one lease.
+//! Tasks. A task is the work done under one lease.
 //!
-//! Each task is an actor ([`TaskHandle`]) that runs one flow, and the flow drives a chain of stage actors of its own: reader → packer →
-//! uploader → reporter for a backup, reader → loader → reporter for a restore, checker → reporter for a verification. A compaction reads as a
-//! restore does, and writes as a backup. Of a source whose history is
-//! a log the source itself reads and writes ([`logged`]).
+//! Each task is an actor ([`TaskHandle`]) that runs one flow. The flow drives its own pipeline of
+//! stage actors:
+//!
+//! * backup: reader → packer → uploader → reporter
+//! * restore: reader → loader → reporter
+//! * verification: checker → reporter
+//!
+//! A compaction reads like a restore and writes like a backup. A log-based source does its own
+//! reading and writing ([`logged`]).
 //!
 //! # Invariants
-//! * **At most one uncommitted part per stream.** A part is read, made durable, and reported; the next one is not begun before the report was
-//!   acknowledged, that is committed. What a crash can cost is one part per slot.
+//! * **At most one uncommitted part per stream.** A part is read, made durable and reported. The
+//!   next one starts only after the report is acknowledged, which means committed. A crash costs at
+//!   most one part per slot.
 //! * Nothing is read from a source and nothing is written while the fence is closed.
-//! * `Released` is reported when nothing of the task exists any more.
+//! * `Released` is reported only once the task is completely gone.
 //!
 //! # Concurrency
-//! Stages of one task work one after the other; tasks run side by side, one per slot. A stage or flow that panics fails its own task and no
-//! other. Memory per slot: a part as rows, the same part packed, and one batch read ahead.
+//! The stages of one task run in sequence. Tasks run in parallel, one per slot. A panic in a stage
+//! or flow fails only its own task. Each slot's memory holds a part as rows, the same part packed,
+//! and one batch of read-ahead.
 //!
 //! # Crash consistency
-//! Nothing here is durable. A task begins at the committed frontier that its grant names, and every step may be repeated.
+//! Nothing here is durable. A task starts at the committed frontier in its grant, and every step
+//! may be repeated.
 
 mod activity;
 mod backup_plan;

@@ -1,4 +1,4 @@
-//! The second stage of a backup: makes a span file of a part.
+//! The second stage of a backup: packs a part into a span file.
 
 use bytes::Bytes;
 use holdfast_env::Env;
@@ -8,18 +8,18 @@ use holdfast_types::Fault;
 
 use super::stage::Stage;
 
-/// Bytes of a file that are collected in one chunk.
+/// The size of one chunk of a file, in bytes.
 const CHUNK: u64 = 1 << 20;
 
 /// A finished span file in memory.
 #[derive(Debug)]
 pub(crate) struct PackedFile {
-    /// All its bytes.
+    /// The file's bytes.
     pub(crate) chunks: Vec<Bytes>,
     pub(crate) summary: SpanFileSummary,
 }
 
-/// Makes a span file of a part, off the event loop.
+/// Packs a part into a span file, off the event loop.
 pub(crate) struct Packer {
     env: Env,
 }
@@ -44,7 +44,8 @@ fn pack(rows: RowBatch) -> Result<PackedFile, Fault> {
     let mut writer = SpanFileWriter::new(SpanFileOptions::default())?;
     let mut chunks = Vec::new();
     let mut taken = 0;
-    // Rows go one by one, so that part and file are never both whole in memory.
+    // Consume the rows one by one, so that the whole part and the whole file are never in memory
+    // together.
     for row in rows {
         let value = match &row.change {
             Change::Put(value) => Some(value.as_ref()),
@@ -79,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_packed_part_is_a_sound_span_file_of_its_rows() {
-        // Values that do not compress, so that there are several chunks.
+        // Use incompressible values, so that there are several chunks.
         let value = |n: u32| {
             let mut digest = holdfast_types::Digest::of(&n.to_le_bytes()).0.to_vec();
             digest.extend(holdfast_types::Digest::of(&digest).0);

@@ -1,4 +1,4 @@
-//! Parts: what is read, made durable and checkpointed as one.
+//! Parts, the units that are read, made durable and checkpointed together.
 
 use bytes::Bytes;
 use holdfast_source::{Row, RowBatch, successor};
@@ -7,18 +7,19 @@ use holdfast_source::{Row, RowBatch, successor};
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) rows: RowBatch,
-    /// Bytes of their keys and values.
+    /// The total size of their keys and values.
     pub(crate) logical: u64,
-    /// Bytes read to get them, in the terms of whoever read.
+    /// The bytes read to produce them, as the reader counts them.
     pub(crate) read: u64,
-    /// Everything before this key is in this part or an earlier one. Without a meaning if it is the last.
+    /// Everything before this key is in this part or an earlier one. It is meaningless for the last
+    /// part.
     pub(crate) to: Bytes,
-    /// Nothing comes after it.
+    /// Whether this is the last part.
     pub(crate) last: bool,
 }
 
-/// Collects rows until a part is full: when it has at least `limit` bytes, at the next change of key. The versions of one key never part, for
-/// a checkpoint is a key.
+/// Collects rows into a part. The part ends at the first change of key after `limit` bytes. The
+/// versions of one key are never split, because a checkpoint is a key.
 #[derive(Debug)]
 pub(crate) struct PartBuilder {
     rows: RowBatch,
@@ -35,12 +36,12 @@ impl PartBuilder {
         }
     }
 
-    /// Whether the row belongs into the next part.
+    /// Returns whether the row belongs in the next part.
     pub(crate) fn is_full_for(&self, row: &Row) -> bool {
         self.is_full() && self.rows.last().is_some_and(|last| last.key != row.key)
     }
 
-    /// Whether the part is full unless more versions of its last key come.
+    /// Returns whether the part is full, apart from further versions of its last key.
     pub(crate) fn is_full(&self) -> bool {
         self.logical >= self.limit
     }
@@ -50,7 +51,7 @@ impl PartBuilder {
         self.rows.push(row);
     }
 
-    /// The part, when it is full or when nothing comes any more (`last`).
+    /// Finishes the part, either because it is full or because the input has ended (`last`).
     pub(crate) fn finish(self, last: bool, read: u64) -> Part {
         let to = self.rows.last().map(|row| successor(&row.key));
         Part {

@@ -9,10 +9,11 @@ use super::reporter::Reporter;
 use super::stage::StageHandle;
 use crate::bounds::{PLAN_BATCH_BYTES, PLAN_BATCH_SPANS};
 
-/// What a span costs in a message besides its bounds.
+/// The bytes that a span adds to a message besides its bounds.
 const SPAN_OVERHEAD: usize = 32;
 
-/// Collects relations and spans, and reports them whenever a batch is full. One batch is unacknowledged at a time.
+/// Collects relations and spans, and reports them whenever a batch is full. One batch is
+/// unacknowledged at a time.
 pub(crate) struct PlanBatches<'task> {
     context: &'task TaskContext,
     reporter: StageHandle<Reporter>,
@@ -60,7 +61,7 @@ impl<'task> PlanBatches<'task> {
         .await
     }
 
-    /// Adds the span that settles a database. All that do come after all that do not.
+    /// Adds the span that settles a database. All settling spans must come after all other spans.
     pub(crate) async fn settling(
         &mut self,
         relation: RelationId,
@@ -94,7 +95,7 @@ impl<'task> PlanBatches<'task> {
         Ok(())
     }
 
-    /// Reports what is left; the plan is complete.
+    /// Reports the final batch, which completes the plan.
     pub(crate) async fn finish(mut self) -> Result<(), Halt> {
         self.send(true).await
     }

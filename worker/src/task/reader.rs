@@ -14,8 +14,8 @@ use super::stage::Stage;
 use crate::agent::Gate;
 use crate::bounds::SOURCE_BATCH_DEADLINE;
 
-/// Reads one part after another from where the last one ended. Asked for nothing, it reads nothing; the stream stays open meanwhile. Besides
-/// the part it holds the rest of one batch.
+/// Reads consecutive parts on demand. Between requests it reads nothing but keeps the stream open.
+/// Besides the part, it holds the rest of one batch.
 pub(crate) struct Reader {
     source: Arc<dyn Source>,
     request: ReadRequest,
@@ -46,7 +46,7 @@ impl Reader {
         }
     }
 
-    /// The next batch of the source; `false` at the end of the range.
+    /// Fetches the source's next batch. Returns `false` at the end of the range.
     async fn fetch(&mut self) -> Result<bool, Fault> {
         self.gate.check()?;
         let next = async {
@@ -88,7 +88,7 @@ impl Reader {
 }
 
 impl Stage for Reader {
-    /// Logical bytes after which the part is closed.
+    /// The logical size in bytes at which the part ends.
     type Input = u64;
     type Output = Part;
     const NAME: &'static str = "reader";
@@ -101,7 +101,8 @@ impl Stage for Reader {
                 self.rest_bytes = self.rest_bytes.saturating_sub(row.logical_len() as u64);
                 builder.push(row);
             }
-            // A batch never splits the versions of a key: a part that is full at its end is whole.
+            // A batch never splits the versions of a key, so a part that is full at a batch's end
+            // is complete.
             if self.rest.peek().is_some() || builder.is_full() {
                 return Ok(finish(builder, false));
             }

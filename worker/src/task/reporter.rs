@@ -1,4 +1,4 @@
-//! The last stage: tells the leader, and waits until it counts.
+//! The last stage: reports to the leader and waits for the commit.
 
 use actix::Addr;
 use holdfast_proto::{Lease, LeaseReport, LeaseReportBody};
@@ -11,8 +11,8 @@ use super::context::TaskContext;
 use super::stage::{Stage, gone};
 use crate::agent::{Ack, Agent, SubmitReport};
 
-/// Tells the leader, and waits until it counts. One report at a time, as every stage does one thing at a time: that is what keeps a stream
-/// from running ahead of what is committed.
+/// Reports to the leader and waits for the commit. Like every stage it handles one request at a
+/// time, which keeps a stream from running ahead of its committed progress.
 pub(crate) struct Reporter {
     lease: Lease,
     sequence: Arc<AtomicU64>,
@@ -47,7 +47,7 @@ impl Stage for Reporter {
             .send(submitted)
             .await
             .map_err(|_| gone("agent"))?;
-        // An answer that never comes: the lease is gone, and with it the question.
+        // If the sender was dropped, the lease is gone and the report is void.
         Ok(answer.await.unwrap_or_else(|_| {
             Ack::Refused(Fault::new(
                 ErrorCode::StaleEpoch,

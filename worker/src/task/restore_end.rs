@@ -1,4 +1,4 @@
-//! The end of a restore on one member: its tables become visible, or go.
+//! Ends a restore on one member, by publishing or discarding its tables.
 
 use holdfast_types::{KeyRange, Relation, RestoreSpec, RowSum};
 
@@ -7,8 +7,8 @@ use super::halt::Halt;
 use super::restore_plan::target_name;
 use crate::bounds::{SOURCE_CALL_DEADLINE, SOURCE_SCAN_DEADLINE};
 
-/// Counts and digests what was loaded, and publishes it. The sum is reported: the leader compares its rows with those that the checkpoints
-/// counted.
+/// Counts and digests the loaded rows, and publishes the tables. It reports the sum, whose row
+/// count the leader compares with the checkpoints' total.
 pub(super) async fn finish(
     context: &TaskContext,
     spec: &RestoreSpec,
@@ -37,7 +37,7 @@ pub(super) async fn finish(
     context.report_done(Some(sum)).await
 }
 
-/// Undoes what was not published.
+/// Discards everything that was not published.
 pub(super) async fn revert(
     context: &TaskContext,
     spec: &RestoreSpec,

@@ -1,4 +1,4 @@
-//! Planning the restore of one member.
+//! Plans the restore of one member.
 
 use futures::StreamExt;
 use holdfast_format::MemberPlan;
@@ -15,7 +15,7 @@ use super::layers::{JobLayers, job_layers};
 use super::plan_batches::PlanBatches;
 use crate::bounds::{MANIFEST_DEADLINE, SOURCE_CALL_DEADLINE};
 
-/// Makes the tables on the member, and cuts what the layers hold of them into spans.
+/// Creates the tables on the member, and splits their data in the layers into spans.
 pub(super) async fn run(
     context: &TaskContext,
     spec: &RestoreSpec,
@@ -66,7 +66,7 @@ pub(super) async fn report_spans(
     batches.finish().await
 }
 
-/// Reads every layer's file list once, and gathers where each relation's objects start.
+/// Reads every layer's file list once, and collects the start keys of each relation's objects.
 async fn cut(
     layers: &JobLayers,
     plan: &MemberPlan,
@@ -98,7 +98,7 @@ async fn cut(
         .collect())
 }
 
-/// A member of a restore.
+/// Returns the restore's member at index `member`.
 pub(super) fn restore_member(spec: &RestoreSpec, member: u32) -> Result<&RestoreMember, Fault> {
     spec.members.get(member as usize).ok_or_else(|| {
         Fault::new(
@@ -108,7 +108,7 @@ pub(super) fn restore_member(spec: &RestoreSpec, member: u32) -> Result<&Restore
     })
 }
 
-/// The name that a table of the backup gets.
+/// Returns the restored name of a table in the backup.
 pub(super) fn target_name(spec: &RestoreSpec, name: &TableName) -> TableName {
     TableName {
         database: spec

@@ -1,4 +1,4 @@
-//! Restoring one span: part by part, from the committed frontier.
+//! Restores one span part by part, starting at the committed frontier.
 
 use holdfast_collection::CollectionStore;
 use holdfast_proto::SpanWork;
@@ -17,9 +17,9 @@ use crate::bounds::{LOAD_PIECE, SOURCE_SCAN_DEADLINE};
 struct SpanInputs {
     store: CollectionStore,
     request: MergeRequest,
-    /// Its name in the backup.
+    /// The table's name in the backup.
     from: TableName,
-    /// Its name now.
+    /// The table's restored name.
     into: TableName,
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn run(
     let mut frontier = Frontier::of(span);
     loop {
         let mut progress = SpanProgress::default();
-        // A part goes to the member piece by piece: only a piece of it is ever in memory.
+        // Send a part to the member in pieces, so that only one piece is in memory at a time.
         let (to, last) = loop {
             let room = limit.saturating_sub(progress.written.0).min(LOAD_PIECE);
             let piece = context
@@ -71,7 +71,7 @@ pub(super) async fn run(
     }
 }
 
-/// Looks up which objects of which layers hold the rest of the span.
+/// Finds the layers' objects that contain the rest of the span.
 async fn find(
     context: &TaskContext,
     spec: &RestoreSpec,

@@ -1,4 +1,5 @@
-//! A stage of a task as an actor: one at a time, cancelled with its task, and a panic in it is an error of its task.
+//! Runs a task's stage as an actor. It handles one request at a time and is cancelled with its
+//! task. A panic in it fails the task.
 
 use actix::{
     Actor, ActorFutureExt, Addr, AtomicResponse, Context, Handler, MailboxError, Message,
@@ -9,21 +10,21 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// What a stage does, without a word about actors.
+/// The logic of a stage, independent of the actor framework.
 pub(crate) trait Stage: Unpin + 'static {
-    /// What it is given.
+    /// The stage's input.
     type Input: Send + 'static;
-    /// What it makes of it.
+    /// The stage's output.
     type Output: Send + 'static;
     /// Its name, for errors.
     const NAME: &'static str;
 
-    /// Does one piece of work. May be dropped at any await.
+    /// Processes one input. The future may be dropped at any await point.
     async fn run(&mut self, input: Self::Input) -> Result<Self::Output, Fault>;
 }
 
 struct StageActor<S> {
-    /// Away while it works.
+    /// `None` while the stage is running.
     stage: Option<S>,
     over: CancellationToken,
     _alive: TaskTrackerToken,
@@ -33,7 +34,7 @@ impl<S: Stage> Actor for StageActor<S> {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Self::Context) {
-        // A stage is asked by one flow, which waits for each answer.
+        // Only one flow uses a stage, and it waits for each result.
         context.set_mailbox_capacity(1);
     }
 }
@@ -76,7 +77,7 @@ pub(crate) struct StageHandle<S: Stage> {
 }
 
 impl<S: Stage> StageHandle<S> {
-    /// Starts a stage that `alive` counts as long as it exists.
+    /// Starts a stage, which `alive` tracks for as long as it exists.
     pub(crate) fn start(stage: S, alive: &TaskTracker) -> Self {
         let over = CancellationToken::new();
         let address = StageActor {
@@ -91,10 +92,10 @@ impl<S: Stage> StageHandle<S> {
         }
     }
 
-    /// Has the stage do one piece of work.
+    /// Has the stage process one input.
     ///
     /// # Errors
-    /// The stage's own, or `Unavailable` if it panicked.
+    /// The stage's own error, or `Unavailable` if it panicked.
     pub(crate) async fn ask(&self, input: S::Input) -> Result<S::Output, Fault> {
         match self.address.send(Ask(input)).await {
             Ok(outcome) => outcome,
@@ -103,7 +104,7 @@ impl<S: Stage> StageHandle<S> {
     }
 }
 
-/// The error of a stage that panicked. Another try may go well, so it is one that passes.
+/// Returns the error for a stage that panicked. It is transient, because a retry may succeed.
 pub(crate) fn gone(name: &str) -> Fault {
     Fault::new(
         ErrorCode::Unavailable,

@@ -1,4 +1,4 @@
-//! One task: its actor, and how it begins and ends.
+//! The actor and lifecycle of one task.
 
 use actix::{Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, WrapFuture};
 use holdfast_collection::Depth;
@@ -19,7 +19,8 @@ use super::{
 use crate::agent::TaskGone;
 use crate::bounds::QUIET_DEADLINE;
 
-/// A task, as the agent holds it. Dropping it stops the task at once, without a word to the leader.
+/// The agent's handle to a task. Dropping it stops the task immediately, without a report to the
+/// leader.
 pub(crate) struct TaskHandle {
     address: Addr<TaskActor>,
     stop: CancellationToken,
@@ -30,7 +31,7 @@ pub(crate) struct TaskHandle {
 }
 
 impl TaskHandle {
-    /// Starts the task. The permit is given back when nothing of it exists any more.
+    /// Starts the task. The permit is returned once the task is completely gone.
     pub(crate) fn start(task_context: TaskContext, permit: OwnedSemaphorePermit) -> Self {
         Self {
             stop: task_context.stop.clone(),
@@ -44,12 +45,12 @@ impl TaskHandle {
         }
     }
 
-    /// Tells the task to end in order and to give its lease back.
+    /// Asks the task to stop gracefully and release its lease.
     pub(crate) fn stop(&self) {
         self.stop.cancel();
     }
 
-    /// Lets the task, which has reported its end, go by itself.
+    /// Detaches a task that has sent its final report, so that it exits by itself.
     pub(crate) fn leave_alone(self) {
         self.abort.disarm();
     }
@@ -77,7 +78,7 @@ impl Actor for TaskActor {
         let life = async move {
             live(&task_context).await;
             drop(permit);
-            // An agent that is gone has forgotten its tasks.
+            // If the agent is gone, it no longer tracks any tasks.
             let _ = task_context
                 .agent
                 .send(TaskGone(task_context.lease()))
@@ -87,9 +88,10 @@ impl Actor for TaskActor {
     }
 }
 
-/// The whole life of a task.
+/// Runs a task from start to final report.
 async fn live(task_context: &TaskContext) {
-    // The flow runs as a task of the runtime of its own, so that its panic is an error and not ours.
+    // Spawn the flow as a separate runtime task, so that its panic becomes an error instead of
+    // unwinding here.
     let mut flow = tokio::task::spawn_local(perform(task_context.clone()));
     let joined = tokio::select! {
         biased;
@@ -101,7 +103,7 @@ async fn live(task_context: &TaskContext) {
         Some(Err(_)) => Err(Halt::Failed(gone("flow"))),
         None => {
             flow.abort();
-            // Waits until the flow is dropped; that it was cancelled is known.
+            // Wait until the flow is dropped. The result is known to be a cancellation.
             let _ = flow.await;
             Err(Halt::Dropped)
         }
@@ -119,7 +121,7 @@ async fn live(task_context: &TaskContext) {
         .await;
 }
 
-/// Tells the leader how the task ended, if it is to be told.
+/// Reports the task's outcome to the leader, if a report is needed.
 async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
     let lease = task_context.lease();
     let body = match end {
@@ -135,7 +137,7 @@ async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
             LeaseReportBody::Released
         }
         Err(Halt::Failed(fault)) => {
-            // What passes is told by the leader, once for all tasks of the job.
+            // The leader logs transient errors once for all tasks of the job.
             match fault.is_retryable() {
                 true => debug!(%lease, %fault, "task failed"),
                 false => warn!(%lease, %fault, "task failed"),
@@ -149,7 +151,7 @@ async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
     }
 }
 
-/// The task's work, from beginning to end.
+/// Waits for a slot and performs the task's work.
 async fn perform(task_context: TaskContext) -> Result<(), Halt> {
     let slots = Arc::clone(&task_context.shared.slots);
     let _slot = tokio::select! {

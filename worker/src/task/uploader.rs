@@ -1,4 +1,4 @@
-//! The third stage of a backup: puts an object where it is durable.
+//! The third stage of a backup: uploads an object to durable storage.
 
 use holdfast_collection::{CollectionStore, DataName};
 use holdfast_types::{Fault, LayerPath, ObjectRef};
@@ -8,7 +8,7 @@ use super::packer::PackedFile;
 use super::stage::Stage;
 use crate::agent::Gate;
 
-/// Puts span files of one layer, each once.
+/// Uploads the span files of one layer, each once.
 pub(crate) struct Uploader {
     store: CollectionStore,
     path: LayerPath,

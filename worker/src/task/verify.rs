@@ -1,6 +1,9 @@
-//! Verifying layers: every object is read and compared, or only looked for. A span is a range of a layer's file list, and its keys are the places in the list, as
-//! eight bytes big endian. Damage ends nothing: it goes with the checkpoint of the objects among which it was found, so that it is counted once
-//! whoever goes on, and the job fails with all of it when everything was looked at.
+//! Verifies layers. Every object is either read and compared, or only checked for existence.
+//!
+//! A span is a range of a layer's file list. Its keys are indexes into the list, as eight
+//! big-endian bytes. Damage does not stop the job. It is reported with the checkpoint that covers
+//! it, so it is counted once whichever worker continues. The job fails with all findings after
+//! everything is checked.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -25,7 +28,8 @@ use crate::bounds::{
     VERIFY_SPAN,
 };
 
-/// Does a task of a verification that goes as deep as it says: only lengths are told by listings, and nothing is read for them.
+/// Runs a task of a verification at the given depth. Checking only lengths uses listings and reads
+/// no objects.
 pub(super) async fn run(
     context: &TaskContext,
     spec: &VerifySpec,
@@ -56,12 +60,12 @@ async fn plan(context: &TaskContext, spec: &VerifySpec, spans: Spans) -> Result<
                 .await?;
         }
     }
-    // The specification names the layers; a plan of nothing is one too.
+    // The specification names the layers. An empty plan is valid too.
     debug_assert_eq!(spec.layers.len(), layers.layers.len());
     batches.finish().await
 }
 
-/// Groups the places of a file list into spans that tile it.
+/// Groups the entries of a file list into spans that cover it completely.
 async fn cut(
     store: &CollectionStore,
     layer: &Layer,
@@ -78,7 +82,8 @@ async fn cut(
                         place += 1;
                     }
                 }
-                // That it is damaged is found, and counted, by whoever verifies the span that it begins in.
+                // The damage is found and counted by the task that verifies the span in which this
+                // part begins.
                 Err(fault) if is_damage(&fault) && place > first => {}
                 Err(fault) if is_damage(&fault) => {
                     let lengths = part.manifest.parts.iter().map(|part| part.length.0);
@@ -91,13 +96,13 @@ async fn cut(
     Ok(spans.cut)
 }
 
-/// Spans of a file list, made from one place after the other.
+/// Builds the spans of a file list from consecutive entries.
 #[derive(Clone)]
 struct Spans {
     cut: Vec<(KeyRange, ByteCount)>,
-    /// Places in the last one.
+    /// The number of entries in the last span.
     in_last: u64,
-    /// Places in one at the most.
+    /// The maximum number of entries per span.
     most: u64,
     size: ByteCount,
 }
@@ -105,7 +110,7 @@ struct Spans {
 impl Spans {
     fn new(depth: Depth, span_size: ByteCount) -> Self {
         let (most, size) = match depth {
-            // However large they are: none is read.
+            // Object sizes do not matter, because none is read.
             Depth::Length => (LISTED_SPAN, ByteCount(u64::MAX)),
             Depth::Digest | Depth::Rows => (VERIFY_SPAN, span_size),
         };
@@ -136,7 +141,8 @@ impl Spans {
     }
 }
 
-/// The parts of a layer's file list, each as a layer with that part alone, after the place of its first object.
+/// Returns each part of a layer's file list as the index of its first object and a layer with only
+/// that part.
 fn parts(layer: &Layer) -> impl Iterator<Item = (u64, Layer)> + use<> {
     let mut whole = layer.clone();
     let mut place = 0u64;
@@ -150,7 +156,7 @@ fn parts(layer: &Layer) -> impl Iterator<Item = (u64, Layer)> + use<> {
     })
 }
 
-/// Whether an object is not what it should be, rather than out of reach.
+/// Returns whether the error means a damaged or missing object, as opposed to an unreachable one.
 fn is_damage(fault: &Fault) -> bool {
     matches!(fault.code, ErrorCode::Corrupted | ErrorCode::NotFound)
 }
@@ -263,14 +269,14 @@ async fn check(
 
 /// How a span's objects are checked.
 enum CheckMode<'a> {
-    /// Each is read.
+    /// Each object is read.
     Whole(StageHandle<Checker>),
-    /// All were listed.
+    /// Objects are compared with a listing.
     Listed(Presence<'a>),
 }
 
 impl CheckMode<'_> {
-    /// How many objects, and how many bytes of them, one checkpoint covers.
+    /// Returns the number of objects and bytes that one checkpoint covers.
     fn group(&self) -> (u64, u64) {
         match self {
             Self::Whole(_) => (VERIFY_GROUP, VERIFY_GROUP_BYTES),
@@ -279,7 +285,7 @@ impl CheckMode<'_> {
     }
 }
 
-/// Bytes and rows that were read, and the objects that are damaged.
+/// Returns the bytes and rows that were read, and the damaged objects.
 fn told(report: &VerifyReport) -> (ByteCount, RowCount, Findings) {
     (report.bytes, RowCount(report.rows), report.findings())
 }
@@ -287,11 +293,12 @@ fn told(report: &VerifyReport) -> (ByteCount, RowCount, Findings) {
 /// One entry of a file list.
 enum ListEntry {
     Object(ManifestEntry),
-    /// The part of the list that begins here is damaged: what is wrong with it.
+    /// The part of the list that starts here is damaged. Contains the description.
     Lost(String),
 }
 
-/// What a layer's file list has at the places `[start, end)`, in order. Parts that hold none of them are not read.
+/// Returns the entries of a layer's file list at indexes `[start, end)`, in order. Parts outside
+/// that range are not read.
 async fn listed_between(
     store: &CollectionStore,
     layer: &Layer,
@@ -344,7 +351,7 @@ impl Checker {
 
 impl Stage for Checker {
     type Input = Vec<ManifestEntry>;
-    /// Bytes and rows, and the objects that are damaged.
+    /// The bytes and rows that were read, and the damaged objects.
     type Output = (ByteCount, RowCount, Findings);
     const NAME: &'static str = "checker";
 

@@ -1,16 +1,16 @@
-//! Which versions of a relation a backup holds.
+//! Determines which versions of a relation a backup contains.
 
 use holdfast_types::{BackupSpec, Position, Relation, Window};
 
-/// The window of one relation in one backup. A pure function of the specification and the relation, so that every worker that goes on with a
-/// span reads the same rows.
+/// Returns the window of one relation in one backup. It is a pure function of the specification and
+/// the relation, so every worker that resumes a span reads the same rows.
 ///
 /// | backup | relation | window |
 /// |---|---|---|
-/// | full | any | what is visible at the end |
+/// | full | any | rows visible at the end |
 /// | incremental | older than the parent's end | changes since the parent's end, deletions included |
-/// | incremental | made since | what is visible at the end: there is nothing before it to be deleted |
-/// | incremental with history | any | every version since the parent's end; one made since has no others |
+/// | incremental | created since | rows visible at the end, as there are no earlier rows to delete |
+/// | incremental with history | any | every version since the parent's end; a newer relation has no others |
 pub(crate) fn window_of(spec: &BackupSpec, relation: &Relation) -> Window {
     let upto = Position::from(spec.end);
     let after = spec

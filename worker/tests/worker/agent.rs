@@ -1,4 +1,4 @@
-//! The agent: finding the leader, leases, the fence, and the end.
+//! Tests of the agent: finding the leader, leases, the fence and shutdown.
 
 use holdfast_proto::v1::leader_message::Body as Down;
 use holdfast_proto::v1::worker_message::Body as Up;
@@ -149,7 +149,7 @@ fn without_a_leader_it_stops_by_itself() {
         let again = grant(JobSpec::Backup(full()), LEASE, span(&relation, b""));
         deaf.grant(&again).await;
         deaf.turn_deaf();
-        // Slow enough to be in the middle of the first part when the lease is over.
+        // Read slowly, so that the lease ends during the first part.
         let permits = async {
             loop {
                 world.source.permits.add_permits(1);
@@ -168,7 +168,8 @@ fn without_a_leader_it_stops_by_itself() {
         world.source.permits.add_permits(1000);
         world.assert_quiet(Duration::from_millis(500)).await;
 
-        // A leader grants the lease again, under the same epoch: it is given back, for one try each epoch is all.
+        // A leader grants the lease again under the same epoch. The worker releases it, because
+        // each epoch allows one attempt.
         let mut back = leader.greeted().await;
         while !back.hello.held.is_empty() {
             back = leader.greeted().await;
@@ -261,7 +262,7 @@ fn a_shutdown_gives_everything_back_and_says_goodbye() {
             .await;
         let report = present.report().await;
         let conversation = async {
-            // The report in flight counts; then the lease comes back.
+            // The report in flight is accepted, and then the lease is released.
             tokio::time::sleep(Duration::from_millis(200)).await;
             present.accept(&report).await;
             let released = present.report().await;
@@ -276,7 +277,8 @@ fn a_shutdown_gives_everything_back_and_says_goodbye() {
     });
 }
 
-/// Found by a rolling restart: the worker greeted the leader again after its goodbye, was given leases, and took them with it.
+/// A worker must not reconnect after its Goodbye. In a rolling restart it would be granted leases
+/// and exit with them.
 #[test]
 fn a_worker_that_has_said_goodbye_does_not_come_back() {
     local(async {
@@ -285,7 +287,7 @@ fn a_worker_that_has_said_goodbye_does_not_come_back() {
         let mut present = leader.welcomed().await;
         let conversation = async {
             assert!(matches!(present.hear().await, Some(Up::Goodbye(_))));
-            // As a leader does: it ends the stream.
+            // End the stream, as a real leader does.
             drop(present);
             tokio::select! {
                 _ = leader.greeted() => panic!("it is back"),

@@ -122,7 +122,7 @@ fn the_next_part_is_not_begun_before_the_last_one_counts() {
         let (one, other) = (present.report().await, present.report().await);
         assert_ne!(one.lease, other.lease);
         for parts in 1..4 {
-            // Both streams have one unanswered part: nothing moves.
+            // Both streams have one unacknowledged part, so neither makes progress.
             present.silence(Duration::from_millis(100)).await;
             world.assert_quiet(Duration::from_millis(100)).await;
             assert_eq!(world.collection.objects().await.len(), 2 * parts);
@@ -251,7 +251,7 @@ fn after_released_nothing_moves() {
         present
             .grant(&grant_full(lease(1), span(&relation, b"")))
             .await;
-        // In the middle of the second part.
+        // Stop in the middle of the second part.
         let report = present.report().await;
         present.accept(&report).await;
         present.silence(Duration::from_millis(200)).await;

@@ -1,4 +1,4 @@
-//! Layers that workers merge into one.
+//! Tests of workers merging layers into one.
 
 use futures::TryStreamExt;
 use holdfast_format::{Entry, Layer};
@@ -12,7 +12,7 @@ use crate::layers::{back_up, chain, copy, restore};
 use crate::support::jobs::{Job, entries, work};
 use crate::support::{PART, World, at, backup, checkpoint, connected, local};
 
-/// An incremental on the full of a chain, up to the chain's end.
+/// Returns the specification of an incremental from a chain's full to the chain's end.
 fn on_the_full(layers: &[(LayerPath, Digest)], number: u32) -> BackupSpec {
     let (full, manifest) = layers.first().expect("a full").clone();
     let own = format!("20261123/19080{number}.00-20261123-190800.00");
@@ -32,7 +32,7 @@ fn merge(layers: &[(LayerPath, Digest)]) -> BackupSpec {
     }
 }
 
-/// All that a layer holds, by relation.
+/// Returns all entries of a layer, by relation.
 async fn held(world: &World, spec: &BackupSpec, layer: &Layer) -> BTreeMap<RelationId, Vec<Entry>> {
     let mut held: BTreeMap<_, Vec<Entry>> = BTreeMap::new();
     let listed = world.collection.store.entries(layer);
@@ -60,7 +60,7 @@ fn a_compaction_is_the_incremental_that_might_have_been() {
         assert_eq!(world.source.reads().len(), reads, "the source is not asked");
         assert!(expected.len() > 1 && expected.values().all(|entries| entries.len() > 50));
 
-        // What is restored through it is what was there.
+        // A restore through the merged layer yields the original data.
         let short = [layers[0].clone(), (spec.path, layer.digest)];
         let mut job = Job::new(92, JobSpec::Restore(restore(&short, at(300))));
         let (relations, spans) = job.plan_by(&mut present, 2 * PART).await;

@@ -1,4 +1,4 @@
-//! Faults stay where they are: in one task, with a reason.
+//! A fault is contained in one task and reported with a reason.
 
 use holdfast_proto::{Lease, LeaseReportBody};
 use holdfast_store_testing::faulty::{Injection, StoreFault};
@@ -120,11 +120,11 @@ fn who_is_away_is_told_apart() {
             present.accept(&report).await;
             let fault = failure(report.body);
             found.push((fault.code, fault.party));
-            // The store is back, and the source is not.
+            // The store has recovered, but the source is down.
             world.stores.inject(Injection::NONE);
             world.source.permits.close();
         }
-        // That it is the member is what the leader takes for granted.
+        // Without a party, the leader attributes the error to the member.
         let away = ErrorCode::Unavailable;
         assert_eq!(found, [(away, Some(Party::Store(0))), (away, None)]);
     });
@@ -147,7 +147,7 @@ fn an_upload_in_flight_is_waited_for_before_the_lease_is_given_back() {
         present.silence(Duration::from_millis(300)).await;
         present.stop(lease(1)).await;
         let report = present.report().await;
-        // The part was durable in time, so it is not thrown away.
+        // The part became durable in time, so it is kept.
         let done = checkpoint(&report.body);
         assert_eq!(world.collection.objects().await.len(), 1);
         assert_eq!(done.objects.len(), 1);

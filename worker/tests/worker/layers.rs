@@ -1,4 +1,4 @@
-//! Restores and verifications of layers that workers made.
+//! Restores and verifications of layers that workers wrote.
 
 use holdfast_format::Layer;
 use holdfast_proto::{LeaseReportBody, Work};
@@ -36,7 +36,8 @@ pub(crate) async fn back_up(
         .await
 }
 
-/// A chain of a full at 100, an incremental at 200, and one with history at 300; with the layers' places.
+/// Builds a chain of a full at 100, an incremental at 200 and one with history at 300. Returns the
+/// layers' paths and digests.
 pub(crate) async fn chain(world: &World, leader: &mut Conversation) -> Vec<(LayerPath, Digest)> {
     let relation = fill(&world.source, 1, "t", 400);
     fill(&world.source, 2, "empty", 0);
@@ -179,7 +180,7 @@ fn a_restore_goes_on_inside_its_span() {
             .iter()
             .find(|relation| relation.name.table == "t")
             .expect("planned");
-        // The first try is stopped after its first part.
+        // The first attempt is stopped after its first part.
         let first = job.lease();
         present
             .grant(&grant(spec.clone(), first, span(relation, b"")))
@@ -256,7 +257,7 @@ fn a_damaged_object_is_named_and_never_served() {
     });
 }
 
-/// A verification of these layers.
+/// Returns the specification for verifying these layers.
 fn verification(layers: &[(LayerPath, Digest)]) -> VerifySpec {
     VerifySpec {
         collection: "memory://test".to_owned(),
@@ -267,7 +268,7 @@ fn verification(layers: &[(LayerPath, Digest)]) -> VerifySpec {
     }
 }
 
-/// Verifies spans, each to its end, and sums up what was found.
+/// Verifies each span to its end, and merges the findings.
 async fn verified(job: &mut Job, leader: &mut Conversation, spans: &[PlannedSpan]) -> Findings {
     let mut all = Findings::default();
     for planned in spans {
@@ -287,7 +288,7 @@ fn a_verification_goes_on_past_damage_and_counts_all_of_it() {
         let objects = world.collection.objects().await;
         let data = objects.iter().filter(|object| object.contains("/data/"));
         let objects: Vec<&String> = data.collect();
-        // More than are read between two checkpoints, and than are named.
+        // There are more objects than one checkpoint covers, and more than the findings describe.
         assert!(objects.len() > 18, "{} objects", objects.len());
         for object in &objects[2..] {
             world.collection.damage(object).await;
@@ -299,7 +300,8 @@ fn a_verification_goes_on_past_damage_and_counts_all_of_it() {
         assert_eq!(found.objects, objects.len() as u64 - 2);
         assert_eq!(found.named.len(), Findings::MOST_NAMED);
 
-        // A file list that is damaged as well is one finding more, and takes the place of all that it lists.
+        // A damaged file list is one more finding, which replaces the findings for all objects that
+        // it lists.
         let objects = world.collection.objects().await;
         let part = objects.iter().find(|object| object.contains("/parts/"));
         let part = part.expect("a file list");
@@ -322,7 +324,7 @@ fn files_that_are_only_looked_for_are_not_read() {
         let objects = world.collection.objects().await;
         let data = objects.iter().filter(|object| object.contains("/data/"));
         let data: Vec<&String> = data.collect();
-        // The same length with another content: who does not read cannot tell.
+        // Changed content of the same length is undetectable without reading.
         world.collection.damage(data[0]).await;
         let mut job = Job::new(402, verify.clone());
         let (_, spans) = job.plan_by(&mut present, 500).await;
@@ -362,7 +364,8 @@ fn a_verification_reads_every_object_once() {
         }
         let weights: u64 = spans.iter().map(|span| span.weight.0).sum();
         assert_eq!(read, weights);
-        // 400 rows; 58 + 30 changes (5 of them the same rows) and 90 new ones; 200 versions and a deletion.
+        // The layers have 400 rows, then 58 + 30 changes (5 to the same rows) and 90 new rows, then
+        // 200 versions and a deletion.
         assert!(rows > 700, "{rows} rows");
         assert_eq!(row_key(0).len(), 4);
     });

@@ -1,4 +1,4 @@
-//! A source whose history is a log: what it reads page by page, settles, and takes back.
+//! Tests of a log-based source: reading page by page, settling and reverting.
 
 use holdfast_proto::{Lease, LeaseReportBody, Work};
 use holdfast_types::{
@@ -100,7 +100,7 @@ fn incrementals_go_on_from_what_the_parent_says_and_history_has_every_instant() 
         let after_full = world.log.rows();
         let read = world.log.pages().len();
 
-        // The changes between the layers are none of a span's.
+        // The changes between the layers belong to no span.
         for number in (0..80).step_by(3) {
             world.log.write(number, Some(5000 + number));
             world.log.write(number, Some(6000 + number));
@@ -149,7 +149,8 @@ fn a_span_goes_on_where_its_last_checkpoint_was() {
         let mut job = Job::new(70, full.clone());
         let (relations, spans) = job.plan(&mut present).await;
 
-        // Two pages count; the third is durable and reported, and the stop comes before the answer; then nothing more is read.
+        // Two pages are committed. The third is durable and reported, but the stop arrives before
+        // the acknowledgement. Nothing more is read after that.
         let first = job.lease();
         let begun = work(&spans[0], &relations, &spans[0].start);
         present
@@ -174,7 +175,7 @@ fn a_span_goes_on_where_its_last_checkpoint_was() {
         world.assert_quiet(Duration::from_millis(200)).await;
         assert_eq!(world.log.pages(), [0, 1, 2]);
 
-        // The other way to stop: while a page is being read.
+        // Now stop while a page is being read.
         world.log.permits.forget_permits(usize::MAX);
         let second = Lease::new(70, first.task.index, 2);
         let again = work(&spans[0], &relations, &frontier);
@@ -252,7 +253,7 @@ fn a_settling_that_was_stopped_is_done_again_whole() {
         world.log.permits.add_permits(1000);
         world.assert_quiet(Duration::from_millis(200)).await;
 
-        // The log goes on; what was written before is not of the layer.
+        // The log continues. Objects from the earlier attempt are not part of the layer.
         world.log.write(12, Some(3));
         world.log.write(14, None);
         let second = Lease::new(70, first.task.index, 2);
@@ -385,7 +386,7 @@ fn damage_is_found_named_and_never_served() {
         let rows = sound.iter().map(|report| checkpoint(&report.body).rows);
         assert!(rows.sum::<u64>() >= 80);
 
-        // One of each kind: of each a page, a change, the catalog.
+        // Pick one object of each kind: a page, a change and the catalog.
         let mut kinds = BTreeMap::new();
         for name in &data {
             let (_, kind) = name.rsplit_once('.').expect("a kind");
@@ -455,7 +456,7 @@ fn a_source_that_breaks_its_contract_is_told_so_and_nothing_counts() {
             assert!(fault.message.contains("member m1"), "{misuse:?}: {fault}");
         }
 
-        // The last checkpoint counts, whatever comes after it.
+        // The last checkpoint counts, whatever the source does afterwards.
         world.log.misbehave(Some(Misuse::GoesOn));
         let beyond = work(&spans[0], &relations, &spans[0].start);
         let reports = job.run(&mut present, beyond).await;

@@ -1,4 +1,4 @@
-//! A worker over real sockets, against a leader that says what each test wants, a source in memory and a collection in memory.
+//! Tests a worker over real sockets, with a scripted leader and an in-memory source and collection.
 
 mod agent;
 mod backup;

@@ -1,4 +1,5 @@
-//! What a leader asks of members besides jobs: holds that move and end, and how things stand.
+//! The leader's requests about members outside jobs: advancing and releasing holds, and status
+//! checks.
 
 use holdfast_proto::v1::leader_message::Body as Down;
 use holdfast_proto::v1::worker_message::Body as Up;

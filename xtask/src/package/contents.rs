@@ -1,4 +1,4 @@
-//! What the Debian package and the archive both have.
+//! The contents that the Debian package and the archive share.
 
 use super::{Release, copy, output, run_command, write};
 use crate::Result;
@@ -13,7 +13,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "share/zsh/site-functions/_holdfast"),
 ];
 
-/// Puts the program, its manual pages and completions below a prefix.
+/// Installs the program, its manual pages and its completions under a prefix.
 pub(super) fn install(release: &Release, prefix: &Path) -> Result<()> {
     copy(&release.program, &prefix.join("bin/holdfast"))?;
     let program = || Command::new(&release.program);
@@ -25,7 +25,8 @@ pub(super) fn install(release: &Release, prefix: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The service, and the same for any other configuration file, by file names.
+/// Returns the file names and contents of the service unit and of its template for other
+/// configuration files.
 pub(super) fn units(release: &Release) -> Result<[(&'static str, String); 2]> {
     let unit = fs::read_to_string(release.source("packaging/systemd/holdfast.service"))?;
     let instance = unit.replace("/holdfast.toml", "/%i.toml");

@@ -1,4 +1,5 @@
-//! The Debian package. Debhelper makes it: dependencies from the program's symbols, and scripts that treat services as Debian's own packages do.
+//! Builds the Debian package with Debhelper. It derives dependencies from the program's symbols,
+//! and generates scripts that handle services as Debian's own packages do.
 
 use super::{Release, VERSION, contents, copy, copy_all, only, output, run_command, write};
 use crate::Result;
@@ -41,7 +42,8 @@ pub(super) fn run(release: &Release) -> Result<()> {
     run_command(Command::new(scratch.join("usr/bin/holdfast")).arg("version"))
 }
 
-/// A changelog of this version alone. Debian sorts what follows `~` before the version itself.
+/// Returns a changelog with only this version. Debian sorts a version with a `~` suffix before the
+/// plain version.
 fn changelog(version: &str, date: &str) -> String {
     let version = version.replacen('-', "~", 1);
     format!(

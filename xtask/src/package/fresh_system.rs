@@ -1,5 +1,5 @@
-//! Packages are tried in fresh Debian systems with a running systemd, each by a script in `packaging/tests/`. The scripts run the commands of
-//! `docs/INSTALL.md`.
+//! Tests packages in fresh Debian systems that run systemd. Each package has a script in
+//! `packaging/tests/`, which runs the commands of `docs/INSTALL.md`.
 
 use super::{Release, Tool, VERSION, copy_all, kubernetes, only, run_command, write};
 use crate::{Result, servers, tree};
@@ -8,13 +8,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The release of Debian that packages are tried in, and that images are made of.
+/// The Debian release for package tests and images.
 pub(super) const DEBIAN: &str = "trixie";
 
-/// What the packages depend on, and what the documented commands and the scripts need.
+/// The packages' dependencies, plus what the documented commands and the scripts need.
 const INCLUDED: &str = "adduser,ca-certificates,man-db,postgresql,python3-venv,sudo,systemd-sysv";
 
-/// What makes and runs the systems.
+/// The tools that create and run the systems.
 const TOOLS: [Tool; 3] = [
     ("mmdebstrap", "/usr/bin/mmdebstrap", "mmdebstrap"),
     (
@@ -28,7 +28,7 @@ const TOOLS: [Tool; 3] = [
 /// The scripts that need a whole system.
 const SCRIPTS: [&str; 4] = ["debian", "archive", "wheel", "kubernetes"];
 
-/// Tries every package.
+/// Tests every package.
 pub(super) fn test(release: &Release) -> Result<()> {
     for (name, program, package) in TOOLS {
         servers::install_one(&release.root, name, program, package)?;
@@ -54,7 +54,7 @@ pub(super) fn test(release: &Release) -> Result<()> {
     run_image(release, &check)
 }
 
-/// The system that each script starts with. It is made once.
+/// Returns the base system for all scripts, creating it on first use.
 fn system() -> Result<PathBuf> {
     let system = tree::target_directory().join("fresh-system");
     if !system.exists() {
@@ -76,7 +76,7 @@ fn system() -> Result<PathBuf> {
     Ok(system)
 }
 
-/// A container that forgets what is changed in it, without a network.
+/// Returns a command for a container that discards its changes and has no network.
 fn container(root: &Path, check: &Path) -> Command {
     let mut command = Command::new("systemd-nspawn");
     command
@@ -88,7 +88,7 @@ fn container(root: &Path, check: &Path) -> Command {
     command
 }
 
-/// Starts a system that runs a script and ends with its exit code.
+/// Boots a system that runs a script and exits with the script's exit code.
 fn boot(release: &Release, system: &Path, check: &Path, script: &str) -> Result<()> {
     let unit = check.join("check@.service");
     run_command(
@@ -106,7 +106,8 @@ fn boot(release: &Release, system: &Path, check: &Path, script: &str) -> Result<
     )
 }
 
-/// Unpacks the image with another program than the one that made it, and runs what it starts as its user.
+/// Unpacks the image with a different tool than the one that built it, and runs its command as its
+/// user.
 fn run_image(release: &Release, check: &Path) -> Result<()> {
     let layout = release.scratch("layout")?;
     run_command(
@@ -140,7 +141,8 @@ fn run_image(release: &Release, check: &Path) -> Result<()> {
     )
 }
 
-/// The commands of a document, by the headings that they stand under: `fresh-start` for "Fresh start". Only blocks that are marked `sh` have any.
+/// Returns the commands in a document's `sh` blocks, keyed by heading. "Fresh start" becomes
+/// `fresh-start`.
 fn commands(document: &str) -> BTreeMap<String, String> {
     let mut commands: BTreeMap<String, String> = BTreeMap::new();
     let mut section = String::new();

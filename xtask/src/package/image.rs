@@ -1,5 +1,5 @@
-//! The container image. Buildah follows `packaging/Containerfile` without a daemon, on a Debian made from Debian's packages, so that no registry of images is
-//! needed.
+//! Builds the container image. Buildah runs `packaging/Containerfile` without a daemon. The base
+//! system is built from Debian's packages, so no image registry is needed.
 
 use super::{Release, VERSION, copy, fresh_system, only, output, run_command};
 use crate::Result;

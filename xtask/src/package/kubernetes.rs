@@ -4,13 +4,14 @@ use super::{Release, output, python, run_command};
 use crate::Result;
 use std::process::Command;
 
-/// Has the schemas of all versions of Kubernetes.
+/// The validator package, which has the schemas of all Kubernetes versions.
 const VALIDATOR: &str = "kubernetes-validate==1.37.0";
 
-/// The oldest version that has all that the manifests use, and the newest that is known.
+/// The oldest version that supports the manifests, and the newest known version.
 const VERSIONS: [&str; 2] = ["1.28", "1.37"];
 
-/// Compares the manifests with Kubernetes' schemas. Gives the commands of their pods, as a script that starts them on one machine.
+/// Validates the manifests against Kubernetes' schemas. Returns a script that runs their pods'
+/// commands on one machine.
 pub(super) fn check(release: &Release) -> Result<String> {
     let python = python::environment(release, VALIDATOR)?;
     let manifests = release.source("packaging/kubernetes");

@@ -1,4 +1,4 @@
-//! The program that all packages have.
+//! The program that all packages contain.
 
 use super::{Release, output, run_command};
 use crate::{Result, tree};
@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Builds it as a release.
+/// Builds the release binary.
 pub(super) fn build() -> Result<PathBuf> {
     let target = tree::target_directory();
     run_command(
@@ -25,7 +25,8 @@ pub(super) fn build() -> Result<PathBuf> {
     Ok(target.join("dist/holdfast"))
 }
 
-/// Takes a program apart: into the release's own, and its debug information, which the former names for debuggers to find it.
+/// Splits a program into the stripped release binary and its debug information. The binary links to
+/// the latter, so that debuggers find it.
 pub(super) fn strip(program: &Path, release: &Release) -> Result<()> {
     let debug = release.directory.join(format!("{}.debug", Release::name()));
     run_command(
@@ -43,7 +44,7 @@ pub(super) fn strip(program: &Path, release: &Release) -> Result<()> {
     )
 }
 
-/// The minor version of the oldest glibc that a program runs with.
+/// Returns the minor version of the oldest glibc that a program runs with.
 pub(super) fn glibc(program: &Path) -> Result<u32> {
     let headers = output(
         Command::new("objdump")
@@ -54,7 +55,7 @@ pub(super) fn glibc(program: &Path) -> Result<u32> {
         .ok_or_else(|| format!("{} does not say which glibc it needs", program.display()).into())
 }
 
-/// The newest of the versions of glibc whose symbols are named.
+/// Returns the newest glibc version among the referenced symbols.
 fn newest_glibc(headers: &str) -> Option<u32> {
     let versions = headers
         .split_whitespace()

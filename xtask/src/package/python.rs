@@ -1,4 +1,4 @@
-//! The Python wheel, which brings the program as a script of the environment that it is installed into.
+//! The Python wheel, which installs the program as a script of its environment.
 
 use super::{Release, VERSION, copy, only, run_command, write};
 use crate::Result;
@@ -6,7 +6,7 @@ use std::env::consts::ARCH;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// What packs wheels: it writes their list of files with digests.
+/// The tool that packs wheels. It writes their file list with digests.
 const PACKER: &str = "wheel==0.48.0";
 
 pub(super) fn build(release: &Release) -> Result<()> {
@@ -39,7 +39,7 @@ pub(super) fn run(release: &Release) -> Result<()> {
     run_command(Command::new(python.with_file_name("holdfast")).arg("version"))
 }
 
-/// The Python of a new environment that has a package.
+/// Creates a virtual environment with `package` installed, and returns its Python.
 pub(super) fn environment(release: &Release, package: &str) -> Result<PathBuf> {
     let name = package.rsplit('/').next().unwrap_or_default();
     let scratch = release.scratch("python")?.join(name);
@@ -60,14 +60,14 @@ fn metadata() -> String {
     )
 }
 
-/// For which systems the wheel is.
+/// Returns the metadata that states which systems the wheel supports.
 fn tags(glibc: u32) -> String {
     format!(
         "Wheel-Version: 1.0\nGenerator: cargo xtask package\nRoot-Is-Purelib: false\nTag: py3-none-manylinux_2_{glibc}_{ARCH}\n"
     )
 }
 
-/// A version as Python writes it: 1.2.0rc1.
+/// Converts a version to Python's format, such as 1.2.0rc1.
 fn version(version: &str) -> String {
     match version.split_once('-') {
         Some((release, candidate)) => release.to_owned() + &candidate.replace('.', ""),

@@ -1,5 +1,5 @@
-//! Commands that documents show can be typed: `cargo xtask …`, `holdfast …`, `holdfast-sim …` name subcommands and flags that the
-//! built binaries know. Their own `--help` is asked.
+//! Checks that documented commands are valid. `cargo xtask …`, `holdfast …` and `holdfast-sim …`
+//! may use only subcommands and flags that the built binaries list in their `--help`.
 
 use super::Finding;
 use super::documents::{code_spans, documents};
@@ -64,7 +64,8 @@ fn joined(spans: Vec<(usize, String)>) -> Vec<(usize, String)> {
     joined
 }
 
-/// The program and its words, if the text is a command line of ours; whatever follows a pipe, `&&`, `#` or `;` is left out.
+/// Returns the program and its words if the text is one of our command lines. Ignores everything
+/// after a pipe, `&&`, `#` or `;`.
 fn command_in(text: &str) -> Option<(&'static str, Vec<String>)> {
     let text = text.trim().trim_start_matches("$ ");
     let words: Vec<&str> = text
@@ -104,7 +105,8 @@ fn xtask_problem(words: &[String]) -> Option<String> {
     (!known).then(|| format!("has no subcommand `{first}`"))
 }
 
-/// A word that can be a subcommand: not a flag, not a placeholder, not an argument in quotes.
+/// Returns whether a word can be a subcommand, as opposed to a flag, placeholder or quoted
+/// argument.
 fn is_name(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_lowercase())
         && word
@@ -112,7 +114,7 @@ fn is_name(word: &str) -> bool {
             .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
 }
 
-/// A built binary, and what its `--help` said.
+/// A built binary and its cached `--help` output.
 struct Oracle {
     path: PathBuf,
     helps: BTreeMap<Vec<String>, Option<String>>,
@@ -170,7 +172,7 @@ fn ask(path: &Path, command: &[String]) -> Option<String> {
         .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The names under `Commands:` of a clap help text.
+/// Returns the names under `Commands:` in a clap help text.
 fn subcommands(help: &str) -> Vec<String> {
     help.lines()
         .skip_while(|line| line.trim() != "Commands:")

@@ -1,4 +1,5 @@
-//! Who may depend on whom. The table is the architecture; a new edge is a decision, and is made here and in `docs/ARCHITECTURE.md`.
+//! Checks the dependencies between crates. The table defines the architecture. A new edge is a
+//! design decision, and must be added here and in `docs/ARCHITECTURE.md`.
 
 use super::Finding;
 use crate::Result;
@@ -6,7 +7,8 @@ use crate::tree::Tree;
 use cargo_metadata::DependencyKind;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What each crate may depend on, directly, outside of tests. `*`: everything (nothing depends on it).
+/// The allowed direct dependencies of each crate, outside tests. `*` allows everything, and nothing
+/// may depend on such a crate.
 const MAY: [(&str, &[&str]); 28] = [
     ("types", &[]),
     ("ledger", &["types"]),
@@ -85,10 +87,10 @@ const MAY: [(&str, &[&str]); 28] = [
     ("console", &["client", "types"]),
 ];
 
-/// Edges that must not exist, however long the way.
+/// Dependencies that are forbidden even indirectly.
 const NEVER: [(&str, &[&str]); 8] = [
     ("worker", &["ledger", "raft", "coordinator"]),
-    // Workers have the data key from their lease, and speak with no key management service.
+    // Workers get the data key from their lease, and never contact a key management service.
     ("worker", &["keys"]),
     ("sql", &["coordinator", "raft", "ledger"]),
     ("metrics", &["coordinator", "raft", "ledger"]),
@@ -98,7 +100,7 @@ const NEVER: [(&str, &[&str]); 8] = [
     ("collection", &["ledger", "raft", "proto"]),
 ];
 
-/// Outside crates that the pure crates' closure must not hold.
+/// External crates that the pure crates must not depend on, even indirectly.
 const IMPURE: [&str; 9] = [
     "tokio",
     "actix",
@@ -120,7 +122,7 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// The workspace's normal and build dependencies on its own crates, by short name.
+/// Returns the workspace's normal and build dependencies on its own crates, by short name.
 fn own_edges(tree: &Tree) -> Edges {
     let mut edges = Edges::new();
     for package in tree.metadata.workspace_packages() {
@@ -139,7 +141,7 @@ fn own_edges(tree: &Tree) -> Edges {
     edges
 }
 
-/// All normal dependencies as resolved, by package name.
+/// Returns all resolved normal dependencies, by package name.
 fn resolved_edges(tree: &Tree) -> Edges {
     let names: BTreeMap<_, _> = tree
         .metadata

@@ -1,4 +1,5 @@
-//! Outside crates: banned ones (`[bans]` of `deny.toml`), sources other than the registry, and versions written outside the one table.
+//! Checks external crates for bans (`[bans]` in `deny.toml`), sources other than the registry, and
+//! versions declared outside the workspace table.
 
 use super::Finding;
 use crate::Result;
@@ -30,13 +31,13 @@ struct Sources {
     allow_registry: Vec<String>,
 }
 
-/// Whether anything of the tree is built with a package. Cargo also locks what `name?/feature` merely mentions, and what that would need, and builds
-/// neither.
+/// Returns whether any part of the tree is built with `package`. Cargo also locks packages that
+/// `name?/feature` merely mentions, and their dependencies, without building them.
 fn is_built(metadata: &Metadata, package: &Package) -> bool {
     is_built_beside(metadata, package, &mut BTreeSet::new())
 }
 
-/// The same, passing over packages that were looked at on the way.
+/// Returns whether `package` is built, skipping the packages in `seen`.
 fn is_built_beside(metadata: &Metadata, package: &Package, seen: &mut BTreeSet<PackageId>) -> bool {
     if metadata.workspace_members.contains(&package.id) {
         return true;
@@ -103,7 +104,7 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// A member's manifest takes every dependency from the workspace's table, and the lints.
+/// Checks that a member's manifest inherits its lints and every dependency from the workspace.
 fn check_manifest(file: &TextFile) -> Result<Vec<Finding>> {
     let manifest: toml::Table = toml::from_str(&file.text)?;
     let mut findings = Vec::new();

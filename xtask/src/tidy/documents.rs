@@ -1,4 +1,4 @@
-//! Documents do not run ahead of the tree: a path of ours that one names in code or links to exists.
+//! Checks that every project path that a document mentions in code or links to exists.
 
 use super::Finding;
 use crate::Result;
@@ -52,14 +52,14 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// The documents that are checked.
+/// Returns the documents to check.
 pub(super) fn documents(tree: &Tree) -> impl Iterator<Item = &TextFile> {
     tree.files.iter().filter(|file| {
         file.path.ends_with(".md") && (!file.path.contains('/') || file.path.starts_with("docs/"))
     })
 }
 
-/// What stands between backticks, and in fenced blocks line by line, with line numbers.
+/// Returns the inline code spans and the lines of fenced blocks, with their line numbers.
 pub(super) fn code_spans(text: &str) -> Vec<(usize, String)> {
     let mut spans = Vec::new();
     let mut fenced = false;
@@ -88,7 +88,8 @@ fn links(text: &str) -> Vec<(usize, String)> {
     links
 }
 
-/// The paths of this tree that a word names: `ledger/src/{job,task}.rs` names two, `sim/src/*.rs` its directory.
+/// Returns the project paths that a word names. `ledger/src/{job,task}.rs` names two, and
+/// `sim/src/*.rs` names its directory.
 fn own_paths(word: &str, top: &BTreeSet<String>) -> Vec<String> {
     let word = word
         .trim_matches(|c: char| "\"'(),;:.│├└─".contains(c) && c != '.')
@@ -101,7 +102,8 @@ fn own_paths(word: &str, top: &BTreeSet<String>) -> Vec<String> {
     if !top.contains(first) || rest.is_empty() || !word.chars().all(plain) {
         return Vec::new();
     }
-    // `sources/target` may be prose; with an extension, or a directory that looks like ours, it is a path.
+    // `sources/target` may be prose. A word is a path if it has an extension or its directory looks
+    // like one of ours.
     braces(word)
         .into_iter()
         .map(|path| match path.find('*') {

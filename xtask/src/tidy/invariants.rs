@@ -1,4 +1,5 @@
-//! Every invariant that the code checks by id stands in `docs/INVARIANTS.md`, and every one that stands there is checked somewhere.
+//! Checks that every invariant id in the code is listed in `docs/INVARIANTS.md`, and that every
+//! listed one is checked somewhere.
 
 use super::Finding;
 use super::documents::{code_spans, documents};
@@ -7,9 +8,10 @@ use crate::tree::Tree;
 use std::collections::BTreeMap;
 
 const DOCUMENT: &str = "docs/INVARIANTS.md";
-/// The letters that ids begin with: raft, jobs, collections, data, schedules, answers, liveness, bounds, holds, computed state.
+/// The letters that ids begin with: raft, jobs, collections, data, schedules, answers, liveness,
+/// bounds, holds, computed state.
 const LETTERS: &str = "RJCDSALBHK";
-/// Looks like an id, and is something else.
+/// Words that look like ids but are not.
 const NOT_IDS: [&str; 1] = ["S3"];
 
 pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
@@ -66,7 +68,7 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// `R5`, `J12`.
+/// Returns whether `text` is an id such as `R5` or `J12`.
 fn is_id(text: &str) -> bool {
     let mut chars = text.chars();
     chars.next().is_some_and(|letter| LETTERS.contains(letter))
@@ -75,7 +77,7 @@ fn is_id(text: &str) -> bool {
         && !NOT_IDS.contains(&text)
 }
 
-/// The ids that begin a row of a table: `| R5 | …`.
+/// Returns the ids that begin a table row: `| R5 | …`.
 fn defined_ids(text: &str) -> BTreeMap<String, usize> {
     let mut ids = BTreeMap::new();
     for (index, line) in text.lines().enumerate() {

@@ -1,5 +1,7 @@
-//! Files stay short: at most [`MOST_LINES`] lines without tests. The exceptions are listed in `xtask/long-files.txt`, and the list
-//! may only shrink: a listed file may not grow beyond what is written there, and must leave the list when it is short enough.
+//! Limits files to [`MOST_LINES`] lines, excluding tests.
+//!
+//! Exceptions are listed in `xtask/long-files.txt`, which may only shrink. A listed file may not
+//! exceed its recorded length, and must be removed from the list once it is short enough.
 
 use super::Finding;
 use crate::Result;

@@ -1,4 +1,4 @@
-//! Every dependency has a licence that `deny.toml` allows, by its SPDX expression.
+//! Checks that every dependency's SPDX licence expression is allowed by `deny.toml`.
 
 use super::Finding;
 use crate::Result;
@@ -40,7 +40,8 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Whether the licences allowed satisfy an expression. `A/B`, the old spelling, means `A OR B`.
+/// Returns whether the allowed licences satisfy an expression. The old spelling `A/B` means `A OR
+/// B`.
 fn is_allowed(expression: &str, allowed: &BTreeSet<String>) -> std::result::Result<bool, String> {
     let spaced = expression
         .replace('/', " OR ")

@@ -1,10 +1,10 @@
-//! The tree names no directory of the machine it was written on.
+//! Checks that the tree mentions no machine-specific directory.
 
 use super::Finding;
 use crate::Result;
 use crate::tree::Tree;
 
-/// Written in halves, so that this file does not find itself.
+/// The forbidden directories. Each is split in two, so that this file does not match itself.
 const DIRECTORIES: [&str; 4] = [
     concat!("/wo", "rk"),
     concat!("/ro", "ot"),

@@ -1,10 +1,11 @@
-//! Nothing is left for later without an issue.
+//! Forbids markers of deferred work, which belongs in an issue.
 
 use super::Finding;
 use crate::Result;
 use crate::tree::Tree;
 
-/// Words, and macros that stand for missing code. Written in halves, so that this file does not find itself.
+/// The marker words, and the macros that stand for missing code. Each is split in two, so that this
+/// file does not match itself.
 const MARKERS: [&str; 6] = [
     concat!("TO", "DO"),
     concat!("FIX", "ME"),

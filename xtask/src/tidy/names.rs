@@ -1,4 +1,4 @@
-//! Modules are named for what they hold.
+//! Checks that modules are named for their contents.
 
 use super::Finding;
 use crate::Result;

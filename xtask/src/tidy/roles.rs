@@ -1,11 +1,12 @@
-//! The binary wires the roles; its front-end commands see only `ControlApi`. Cargo cannot tell the two apart, so this does: outside
-//! the files listed here, `cli/` does not name the coordinator's or the worker's crate.
+//! Checks that `cli/` names the coordinator and worker crates only in the listed files. The binary
+//! wires up the roles, but its front-end commands may see only `ControlApi`. Cargo cannot enforce
+//! that distinction.
 
 use super::Finding;
 use crate::Result;
 use crate::tree::Tree;
 
-/// The part of the binary that starts roles: `roles.rs` and what is below it.
+/// The part of the binary that starts roles: `roles.rs` and its submodules.
 const WIRING: [&str; 1] = ["cli/src/roles"];
 const ROLES: [&str; 2] = [
     concat!("holdfast_", "coordinator"),

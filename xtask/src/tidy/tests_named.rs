@@ -1,4 +1,5 @@
-//! Proofs that documents name exist: `rules.rs: a_test` is a test function in a file of that name. Nothing that is ignored proves anything.
+//! Checks that the tests cited in documents exist. `rules.rs: a_test` must be a test function in a
+//! file of that name, and must not be ignored.
 
 use super::Finding;
 use super::documents::{code_spans, documents};
@@ -26,7 +27,7 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// `rules.rs: a_test`, in its parts.
+/// Splits `rules.rs: a_test` into file and function.
 fn named(span: &str) -> Option<(&str, &str)> {
     let (path, function) = span.split_once(".rs: ")?;
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -48,7 +49,7 @@ enum FunctionKind {
     Function,
 }
 
-/// The function of a name, and what its attributes make of it.
+/// Finds a function by name, and classifies it by its attributes.
 fn find(text: &str, function: &str) -> Option<FunctionKind> {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let head = format!("fn {function}(");

@@ -1,4 +1,5 @@
-//! `unsafe` stands in one file: the simulator's override of two libc symbols, which no product binary links.
+//! Allows `unsafe` in only one file: the simulator's override of two libc symbols, which no product
+//! binary links.
 
 use super::Finding;
 use crate::Result;

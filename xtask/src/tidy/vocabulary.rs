@@ -1,22 +1,22 @@
-//! Retired type names and phrases stay out of the code. docs/GLOSSARY.md has the words to use.
+//! Keeps retired type names and phrases out of the code. docs/GLOSSARY.md lists the words to use.
 
 use super::Finding;
 use crate::Result;
 use crate::tree::{TextFile, Tree};
 
-/// This file has to spell out what it refuses.
+/// This file is exempt, because it must spell out the forbidden words.
 const OWN_PATH: &str = "xtask/src/tidy/vocabulary.rs";
 
-/// Metaphors: refused as any word of a type's name, in the singular or with an `s`.
+/// Metaphors, which are forbidden as any word of a type's name, in the singular or with an `s`.
 const RETIRED_WORDS: &str = "Agenda Atlas Barred Desk Doom Doomed Inlet Lane Office Outlet \
     Setback Staff Surroundings Tap Ticket Told Trouble Verdict Wish Wishes Workshop";
 
-/// Words that do not say what a type holds: refused as a whole name.
+/// Words that do not describe a type's contents, which are forbidden as a whole name.
 const RETIRED_NAMES: &str = "Answer Answers Asked Beside Cached Chosen Found Gathered Hands Held \
     Home Kept Known Listed Loaded Look Looked Looks Made Opened Owed Place Refusal Rest Rests Room \
     Rooms Running Said Seen Sent Shared Shop Site Standing Standings Started Stretch Wanted Watched";
 
-/// Phrases in lower case, each with what to do instead.
+/// The forbidden phrases in lower case, each with what to do instead.
 const RETIRED_PHRASES: [(&str, &str); 3] = [
     ("model system", "say CockroachDB"),
     ("cockroachdb-backup.md", "give the fact in place"),
@@ -54,7 +54,7 @@ fn check_line(line: &str) -> Option<String> {
         .map(|(phrase, advice)| format!("\"{phrase}\" is retired: {advice}"))
 }
 
-/// The name of the type or trait that a line defines.
+/// Returns the name of the type or trait that a line defines.
 fn defined_type(line: &str) -> Option<&str> {
     let is_visibility = |word: &&str| word.starts_with("pub") || word.ends_with(')');
     let mut words = line.split_whitespace().skip_while(is_visibility);

@@ -1,4 +1,4 @@
-//! The command that restores a backup.
+//! Builds the command line that restores a backup.
 
 use holdfast_client::{ControlApi, v1};
 
@@ -7,13 +7,14 @@ use crate::args::{BackupArgs, StoreUris};
 use crate::server_address::{MAINTENANCE, ServerAddress};
 use crate::typed_line::{self, without_secrets};
 
-/// What a restored database is called beside the one that it was.
+/// The suffix that distinguishes a restored database from the original.
 const RESTORED: &str = "_restored";
 
-/// The command that restores a backup of one server onto it, to be typed. Where that is possible it makes something new beside what there is.
+/// A command line, for the user to type, that restores a server's backup to the same server. Where
+/// possible it creates new objects next to the existing ones.
 pub(super) struct RestoreLine {
     words: Vec<String>,
-    /// With its credentials.
+    /// The collection's URI, including credentials.
     collection: String,
 }
 
@@ -72,7 +73,8 @@ impl RestoreLine {
         }
     }
 
-    /// The command for the backup that a job has made. Where its collection has other chains, it names this one: the latest may be another by then.
+    /// Returns the command for the backup that `job` made. If the collection has other chains, the
+    /// command names this one, because it may no longer be the latest when the command is run.
     pub(super) async fn of(mut self, api: &dyn ControlApi, job: &v1::Job) -> String {
         let request = v1::ListBackupsRequest {
             collection: self.collection,

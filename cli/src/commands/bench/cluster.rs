@@ -1,4 +1,4 @@
-//! A bench's cluster: real processes on loopback, in a directory that is removed afterwards.
+//! A benchmark's cluster: real processes on loopback, in a directory that is removed afterwards.
 
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
 use holdfast_types::{ErrorCode, Fault};
@@ -15,7 +15,7 @@ use crate::roles;
 
 /// How long the cluster may take to elect a leader.
 const COMES_UP_WITHIN: Duration = Duration::from_secs(30);
-/// Between two looks at whether it has.
+/// The interval between polls of the cluster's status.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// The source that is backed up.
 pub(super) const SOURCE: &str = "from";
@@ -26,12 +26,12 @@ pub(super) struct BenchCluster {
     pub(super) coordinators: Vec<Process>,
     pub(super) api: GrpcClient,
     key_file: String,
-    /// Last: removed when the processes are dead.
+    /// Declared last, so that it is removed after the processes are killed.
     directory: TempDir,
 }
 
 impl BenchCluster {
-    /// Starts coordinators and waits until one of them leads.
+    /// Starts the coordinators and waits until they have a leader.
     pub(super) async fn start(
         context: &Context,
         coordinators: u64,
@@ -84,39 +84,39 @@ impl BenchCluster {
         Ok(cluster)
     }
 
-    /// Where everything is.
+    /// Returns the directory that contains all of the cluster's files.
     pub(super) fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// The file with the cluster's key.
+    /// Returns the path of the cluster key file.
     pub(super) fn key_file(&self) -> &str {
         &self.key_file
     }
 
-    /// Where a coordinator keeps its log.
+    /// Returns the directory of a coordinator's log.
     pub(super) fn coordinator_directory(&self, node: u64) -> std::path::PathBuf {
         self.directory().join(coordinator_name(node))
     }
 
-    /// The addresses of all coordinators.
+    /// Returns the addresses of all coordinators.
     pub(super) fn addresses(&self) -> Vec<String> {
         let addresses = self.coordinators.iter().map(Process::address);
         addresses.map(ToOwned::to_owned).collect()
     }
 
-    /// The coordinator that leads, as an index.
+    /// Returns the index of the leader.
     pub(super) async fn leader(&self) -> Result<usize, Fault> {
         let leader = self.api.cluster_status().await?.leader;
         Ok(usize::try_from(leader.saturating_sub(1)).unwrap_or_default())
     }
 
-    /// A directory with a name, as a collection.
+    /// Returns the collection URI of the subdirectory `name`.
     pub(super) fn collection(&self, name: &str) -> String {
         format!("file://{}", self.directory().join(name).display())
     }
 
-    /// Starts a member of the embedded store, in a directory of its name.
+    /// Starts a member of the embedded store, in the subdirectory `name`.
     pub(super) async fn start_member(&self, name: &str) -> Result<Process, Fault> {
         let data = text(&self.directory().join(name));
         let arguments = [
@@ -132,7 +132,7 @@ impl BenchCluster {
         Process::start(name, self.directory(), &arguments).await
     }
 
-    /// Starts a worker, and waits until the leader knows it.
+    /// Starts a worker, and waits until the leader lists it.
     pub(super) async fn start_worker(
         &self,
         context: &Context,
@@ -172,13 +172,13 @@ impl BenchCluster {
         self.api.register_source(request).await.map(drop)
     }
 
-    /// Submits a full backup of [`SOURCE`]; gives its job.
+    /// Submits a full backup of [`SOURCE`] and returns the job's id.
     pub(super) async fn backup(&self, collection: &str) -> Result<u64, Fault> {
         let request = backup_request(collection);
         Ok(self.api.submit_backup(request).await?.job)
     }
 
-    /// Follows a job to its success, without a word: there may be many.
+    /// Waits for a job to succeed. Prints nothing, because there may be many jobs.
     pub(super) async fn succeeded(&self, context: &Context, job: u64) -> Result<v1::Job, Fault> {
         let mut silent = context.clone();
         silent.output = Output::new(true);
@@ -231,7 +231,7 @@ pub(super) fn backup_request(collection: &str) -> v1::SubmitBackupRequest {
     }
 }
 
-/// Follows a job to its success.
+/// Follows a job until it ends, and fails unless it succeeded.
 pub(super) async fn succeeded(
     context: &Context,
     api: &dyn ControlApi,

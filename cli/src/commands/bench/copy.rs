@@ -1,6 +1,8 @@
-//! `holdfast bench copy`: backup and restore of an embedded store to `file://`, against copying a file of the same bytes.
+//! `holdfast bench copy`: compares backup and restore of an embedded store to `file://` with
+//! copying a file of the same bytes.
 //!
-//! Everything runs in one process on one event loop, with the blocking work on other threads: what a `start --single` gives.
+//! As with `start --single`, everything runs in one process on one event loop, with the blocking
+//! work on other threads.
 
 use holdfast_client::v1;
 use holdfast_types::{ByteCount, ErrorCode, Fault};
@@ -17,7 +19,7 @@ use crate::exit::Exit;
 use crate::local::LocalCluster;
 use crate::roles::{self, MemberRole, RunningMember, Security};
 
-/// The source that is read, and the one that is written.
+/// The source that is backed up, and the source that is restored into.
 const SOURCES: [&str; 2] = [SOURCE, "to"];
 
 #[derive(Serialize)]
@@ -106,7 +108,7 @@ pub(super) async fn start_source(
     Ok(member)
 }
 
-/// How long it takes to copy a file of this length and sync the copy, in seconds.
+/// Returns the seconds needed to copy a file of this length and sync the copy.
 async fn copy_seconds(context: &Context, length: u64, directory: &Path) -> Result<f64, Fault> {
     let (from, to) = (directory.join("plain"), directory.join("plain-copy"));
     let clock = Arc::clone(&context.env.clock);
@@ -144,7 +146,7 @@ fn restore_request(collection: &str) -> v1::SubmitRestoreRequest {
     }
 }
 
-/// Follows a job that was just submitted; gives it and its seconds.
+/// Follows a newly submitted job. Returns the job and its duration in seconds.
 async fn timed(
     context: &Context,
     cluster: &LocalCluster,

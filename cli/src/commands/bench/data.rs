@@ -1,4 +1,4 @@
-//! Rows to back up.
+//! Generates the rows to back up.
 
 use holdfast_mvcc::{Mutation, MvccClient};
 use holdfast_types::{ByteCount, Fault, TableName};
@@ -9,12 +9,12 @@ use crate::roles;
 
 /// Bytes in a MiB.
 pub(super) const MIB: u64 = 1024 * 1024;
-/// Bytes of a row's value: a middling row of an application.
+/// The length of a row's value in bytes, typical of an application.
 const VALUE_LENGTH: usize = 1000;
-/// Rows that one transaction writes.
+/// The number of rows per transaction.
 const ROWS_AT_ONCE: u64 = 4000;
 
-/// Writes rows of about this many bytes in all; gives the exact number.
+/// Writes about `size` bytes of rows, and returns the exact number of bytes.
 pub(super) async fn fill(
     context: &Context,
     address: &str,
@@ -47,7 +47,7 @@ pub(super) async fn fill(
     Ok(bytes)
 }
 
-/// Random hexadecimal digits: compresses to about a half, as text does.
+/// Returns random hexadecimal digits, which compress to about half, as text does.
 pub(super) fn value(row: u64) -> Vec<u8> {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut state = row.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;

@@ -1,5 +1,6 @@
-//! Workers that have no source: they plan as many spans as they are told to, and answer every lease with one checkpoint that names an
-//! object that is there, but empty. So what is measured is the coordinator, and nothing else.
+//! Fake workers without a source, so that only the coordinator is measured. They plan the requested
+//! number of spans, and answer every lease with one checkpoint that names an existing but empty
+//! object.
 
 use bytes::Bytes;
 use hdrhistogram::Histogram;
@@ -22,11 +23,12 @@ use tokio::sync::mpsc;
 
 use super::broken;
 
-/// Spans in one batch of a plan, as real workers send them.
+/// The number of spans per plan batch, the same as for real workers.
 const SPANS_PER_BATCH: u32 = 512;
-/// Messages to the leader that may wait: more than one for each lease that a worker can have.
+/// The capacity of the queue to the leader: more than one message for each lease that a worker can
+/// hold.
 const OUTBOX: usize = 4096;
-/// What a span and its object are said to hold.
+/// The reported size of a span and its object.
 const SPAN_BYTES: u64 = 64 << 20;
 
 /// The state that all fake workers share.
@@ -34,7 +36,7 @@ const SPAN_BYTES: u64 = 64 << 20;
 pub(super) struct FakeWorkerContext {
     pub(super) env: Env,
     pub(super) key: ClusterKey,
-    /// Of every member.
+    /// The number of spans per member.
     pub(super) spans: u32,
     pub(super) slots: u32,
     /// The directory of the collection.
@@ -45,11 +47,11 @@ pub(super) struct FakeWorkerContext {
 /// The timings of the fake workers' reports.
 #[derive(Debug)]
 pub(super) struct ReportTimings {
-    /// From a checkpoint's sending to its acknowledgement, in microseconds.
+    /// The time from sending a checkpoint to its acknowledgement, in microseconds.
     pub(super) latency: Histogram<u64>,
     /// When the first checkpoint was sent.
     pub(super) first: Option<Duration>,
-    /// When the last one was acknowledged.
+    /// When the last checkpoint was acknowledged.
     pub(super) last: Duration,
 }
 
@@ -85,11 +87,10 @@ impl ReportTimings {
     }
 }
 
-/// One of them.
 struct FakeWorker {
     fakes: Rc<FakeWorkerContext>,
     up: mpsc::Sender<v1::WorkerMessage>,
-    /// When the checkpoint of a lease was sent.
+    /// When each lease's checkpoint was sent.
     sent: RefCell<BTreeMap<(u32, u64), Duration>>,
 }
 
@@ -134,13 +135,14 @@ pub(super) async fn serve(
     ))
 }
 
-/// The one object that every checkpoint of a job names: making a file for each would measure the file system.
+/// Returns the name of the one object that all checkpoints of a job refer to. Creating a file per
+/// checkpoint would measure the file system.
 fn object_name(job: u64) -> String {
     format!("{job}-0-1-0.hfs")
 }
 
 async fn say(up: &mpsc::Sender<v1::WorkerMessage>, body: Up) {
-    // The stream has ended, and whoever reads it finds out.
+    // A send fails only if the stream has ended, which the reader notices.
     let _ = up.send(v1::WorkerMessage { body: Some(body) }).await;
 }
 
@@ -177,7 +179,7 @@ impl FakeWorker {
                 };
                 say(&self.up, Up::HoldDone(done)).await;
             }
-            // Nobody asks a fake worker about members that do not exist.
+            // A fake worker's members do not exist, and it is never asked to check them.
             Down::HeartbeatAck(_) | Down::CheckOrder(_) | Down::StoreCheckOrder(_) => {}
             Down::NotLeader(_) | Down::Dismissed(_) | Down::Stop(_) => {
                 return Err(Fault::new(
@@ -228,7 +230,7 @@ impl FakeWorker {
         }
     }
 
-    /// Sends a batch of the plan; the next one follows its acknowledgement.
+    /// Sends one batch of the plan. The next batch is sent when this one is acknowledged.
     async fn plan(&self, lease: (u64, u32, u64), batch: u32) {
         let first = batch * SPANS_PER_BATCH;
         let end = self.fakes.spans.min(first + SPANS_PER_BATCH);
@@ -268,7 +270,7 @@ impl FakeWorker {
         holdfast_proto::sealed_to_wire(&sealed)
     }
 
-    /// Does a span: its object is made, not synced, and one checkpoint says all.
+    /// Completes a span with a single checkpoint. Its object has been created, but not synced.
     async fn transfer(&self, lease: (u64, u32, u64), span: v1::SpanWork) {
         let (job, task, epoch) = lease;
         let checkpoint = v1::SpanCheckpoint {
@@ -305,7 +307,7 @@ impl FakeWorker {
             tally.last = now;
             return Ok(());
         }
-        // Of a plan: its batches are numbered from 0, and the reports from 1.
+        // This acknowledges a plan batch. Batches are numbered from 0, and reports from 1.
         let next = u32::try_from(ack.sequence).unwrap_or(u32::MAX);
         if next.saturating_mul(SPANS_PER_BATCH) < self.fakes.spans {
             self.plan((ack.job, ack.task, ack.epoch), next).await;

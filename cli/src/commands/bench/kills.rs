@@ -1,5 +1,6 @@
-//! `holdfast bench kills`: three coordinators and two workers, each a process, and backups in whose middle the leader, or a worker, is killed
-//! by `kill -9`: how long the job stands still, and how much is done again.
+//! `holdfast bench kills`: kills the leader or a worker with `kill -9` in the middle of a backup,
+//! and measures how long the job stalls and how much work is repeated. Three coordinators and two
+//! workers each run as a process.
 
 use hdrhistogram::Histogram;
 use holdfast_client::{ControlApi, v1};
@@ -17,19 +18,19 @@ use crate::exit::Exit;
 
 const COORDINATORS: u64 = 3;
 const WORKERS: [&str; 2] = ["one", "two"];
-/// Streams of each worker.
+/// The number of streams per worker.
 const SLOTS: u32 = 2;
-/// Spans are as many parts as by default.
+/// The number of parts per span, the same as by default.
 const PARTS_PER_SPAN: u64 = 4;
-/// In the middle: not before this share of the job.
+/// The fraction of a job that must be complete before the kill.
 const MIDDLE: f64 = 0.2;
-/// A job that is further is too far to be killed in.
+/// The fraction of a job beyond which it is too late for a kill.
 const TOO_LATE: f64 = 0.8;
-/// Between two looks at how far a job is.
+/// The interval between polls of a job's progress.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// How often a job may be over too quickly.
+/// The maximum number of attempts, in case a job finishes too quickly.
 const ATTEMPTS: u32 = 10;
-/// What a job may stand still at most when its leader is killed.
+/// The longest acceptable stall of a job after its leader is killed, in seconds.
 const GAP_LIMIT: f64 = 3.0;
 
 /// The options of the benchmark.
@@ -138,7 +139,8 @@ impl KillsBench<'_> {
         })
     }
 
-    /// How long the job had no new object, and what was done again.
+    /// Kills the leader during a backup. Returns the longest time without a new object, and the
+    /// bytes redone.
     async fn kill_leader(&mut self) -> Result<(Duration, u64), Fault> {
         let (job, collection) = self.backup_in_its_middle().await?;
         let leader = self.cluster.leader().await?;
@@ -158,7 +160,7 @@ impl KillsBench<'_> {
         Ok((gap, job.bytes_redone))
     }
 
-    /// What was done again.
+    /// Kills a worker during a backup. Returns the bytes redone.
     async fn kill_worker(&mut self, index: usize) -> Result<u64, Fault> {
         let (job, _) = self.backup_in_its_middle().await?;
         if let Some(worker) = self.workers.get_mut(index) {
@@ -169,7 +171,8 @@ impl KillsBench<'_> {
         Ok(job.bytes_redone)
     }
 
-    /// Starts a backup and waits until it is in its middle; gives it and its collection's name.
+    /// Starts a backup and waits until it is partway through. Returns the job's id and the
+    /// collection's name.
     async fn backup_in_its_middle(&mut self) -> Result<(u64, String), Fault> {
         for _ in 0..ATTEMPTS {
             self.collections += 1;
@@ -202,7 +205,7 @@ impl KillsBench<'_> {
     }
 }
 
-/// The longest time without a new object that ended after an instant.
+/// Returns the longest gap between new objects that ended after `instant`.
 fn longest_gap(data: &Path, instant: Duration) -> Result<Duration, Fault> {
     let unreadable = |error| broken("read the objects' times", &error as &std::io::Error);
     let mut times = Vec::new();

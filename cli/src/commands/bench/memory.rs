@@ -1,5 +1,5 @@
-//! `holdfast bench memory`: the peak memory of a worker process that backs a table up, and of one that restores it, for tables of
-//! different sizes. It must not grow with them.
+//! `holdfast bench memory`: measures the peak memory of a worker process that backs up a table, and
+//! of one that restores it. The peak must not grow with the size of the table.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{ByteCount, Fault};
@@ -10,7 +10,7 @@ use super::data::{MIB, fill};
 use crate::context::Context;
 use crate::exit::Exit;
 
-/// The source that is written.
+/// The source that is restored into.
 const TARGET: &str = "to";
 
 #[derive(Serialize)]
@@ -26,7 +26,7 @@ struct TableView {
     idle_bytes: u64,
     backup_peak_bytes: u64,
     restore_peak_bytes: u64,
-    /// The larger peak, without what an idle worker uses, against streams × part size.
+    /// The larger peak minus an idle worker's memory, divided by streams × part size.
     peak_against_parts: f64,
 }
 
@@ -42,7 +42,8 @@ pub(super) async fn run(
         tables: Vec::new(),
     };
     for size in sizes_mib {
-        // A cluster for each, so that nothing of the one before is left on disk or in memory.
+        // Use a new cluster for each size, so that the previous run leaves nothing on disk or in
+        // memory.
         let cluster = BenchCluster::start(context, 1, directory.clone()).await?;
         let settings = cluster.api.cluster_status().await?.settings;
         view.part_bytes = settings.get("part_size_bytes").copied().unwrap_or_default();

@@ -1,5 +1,6 @@
-//! `holdfast bench postgres`: our backups and restores of a real server against what else there is for it, on the same rows, each in processes
-//! of its own, in turns. What the figures are held against is in `docs/BENCHMARKS.md`.
+//! `holdfast bench postgres`: compares our backups and restores of a real server with other tools.
+//! All run on the same rows, in turn, each in its own processes. `docs/BENCHMARKS.md` lists the
+//! targets.
 
 mod data;
 mod export;
@@ -37,21 +38,21 @@ pub(super) struct PostgresOptions {
     pub(super) server: RawAddress,
     pub(super) password: Option<RawAddress>,
     pub(super) size_mib: u64,
-    /// Tables of twenty rows in a database of its own.
+    /// The number of twenty-row tables, in a separate database.
     pub(super) small_tables: u32,
     pub(super) rounds: u32,
     pub(super) directory: Option<String>,
 }
 
-/// What every measurement needs.
+/// The state that all measurements share.
 #[derive(Debug)]
 struct Bench<'a> {
     server: Server,
     meter: Meter,
-    /// Where files go.
+    /// The directory for output files.
     directory: &'a Path,
     rounds: u32,
-    /// The database with the rows.
+    /// The database that contains the rows.
     main: String,
     tables: Vec<BenchTable>,
 }
@@ -145,7 +146,7 @@ async fn measure(
     }))
 }
 
-/// Removes a directory with all that is in it, if it is there.
+/// Removes a directory and its contents, if it exists.
 fn removed(directory: &Path) -> Result<(), Fault> {
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -155,7 +156,8 @@ fn removed(directory: &Path) -> Result<(), Fault> {
     }
 }
 
-/// The bytes of a file, or of all files in a directory; 0 if it is not there.
+/// Returns the size in bytes of a file or of all files in a directory, or 0 if the path does not
+/// exist.
 fn size_of(path: &Path) -> u64 {
     let Ok(metadata) = std::fs::symlink_metadata(path) else {
         return 0;

@@ -1,4 +1,4 @@
-//! A process of a bench's cluster, and what it has used.
+//! A process of a benchmark's cluster, and its resource usage.
 
 use holdfast_types::{ByteCount, ErrorCode, Fault};
 use std::path::{Path, PathBuf};
@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use super::broken;
 use crate::demo::ChildNode;
 
-/// Where a process listens until it has told its address.
+/// The listen address used until a process has reported its actual address.
 pub(super) const ANY_PORT: &str = "127.0.0.1:0";
-/// Ticks of a second in `/proc/<pid>/stat`: what Linux shows to programs, whatever its own timer is.
+/// Ticks per second in `/proc/<pid>/stat`. Linux reports this rate to programs regardless of its
+/// own timer.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A child process of this binary. Dropping it kills it.
@@ -21,17 +22,17 @@ pub(super) struct Process {
     child: ChildNode,
 }
 
-/// What a process has used since it started.
+/// The resource usage of a process since it started.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Usage {
-    /// The most memory that was resident at once.
+    /// The peak resident memory.
     pub(super) peak: ByteCount,
-    /// Of all its threads, in user and kernel mode.
+    /// The CPU time of all threads, in user and kernel mode.
     pub(super) cpu_seconds: f64,
 }
 
 impl Process {
-    /// Starts one, and waits until it says that it has.
+    /// Starts a process, and waits until it reports that it has started.
     pub(super) async fn start(
         name: &str,
         directory: &Path,
@@ -39,7 +40,7 @@ impl Process {
     ) -> Result<Self, Fault> {
         let mut arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
         let (child, address) = ChildNode::start(name, directory, &arguments).await?;
-        // Should it be started again, it is found where it was.
+        // Use the same address after a restart.
         for argument in &mut arguments {
             if argument == ANY_PORT {
                 argument.clone_from(&address);
@@ -54,25 +55,25 @@ impl Process {
         })
     }
 
-    /// Where it listens; empty if it does not.
+    /// Returns the listen address, which is empty if the process does not listen.
     pub(super) fn address(&self) -> &str {
         &self.address
     }
 
-    /// `kill -9`, and waits until it is gone.
+    /// Kills the process with `kill -9`, and waits until it has exited.
     pub(super) async fn kill(&mut self) {
         self.child.kill();
         self.child.gone().await;
     }
 
-    /// Starts it again after it was killed, at the same address.
+    /// Restarts the killed process at the same address.
     pub(super) async fn restart(&mut self) -> Result<(), Fault> {
         let (child, _) = ChildNode::start(&self.name, &self.directory, &self.arguments).await?;
         self.child = child;
         Ok(())
     }
 
-    /// What it has used so far.
+    /// Returns the resource usage so far.
     pub(super) fn usage(&self) -> Result<Usage, Fault> {
         let id = self
             .child
@@ -96,7 +97,7 @@ pub(super) fn usage(id: u32) -> Result<Usage, Fault> {
     })
 }
 
-/// Reads `/proc/<pid>/status` and `/proc/<pid>/stat`.
+/// Parses `/proc/<pid>/status` and `/proc/<pid>/stat`.
 fn usage_of(status: &str, stat: &str) -> Option<Usage> {
     let peak: u64 = status
         .lines()
@@ -105,7 +106,8 @@ fn usage_of(status: &str, stat: &str) -> Option<Usage> {
         .next()?
         .parse()
         .ok()?;
-    // The name of the program is in parentheses and may contain anything; the 14th and 15th fields are the times.
+    // The name of the program is in parentheses and may contain anything; the 14th and 15th fields
+    // are the times.
     let mut fields = stat.rsplit_once(") ")?.1.split_whitespace().skip(11);
     let mut ticks = || fields.next()?.parse::<f64>().ok();
     let cpu_seconds = (ticks()? + ticks()?) / TICKS_PER_SECOND;

@@ -1,6 +1,8 @@
-//! `holdfast bench spans`: a backup of very many spans through real coordinators, each a process of its own, with a log on disk. The workers
-//! are in this process and only say that they did what they were told ([`super::fake_worker`]). The collection is in memory where there is
-//! such a directory: a million empty files on a disk that raft's log syncs as well would hold up the workers, not the coordinators.
+//! `holdfast bench spans`: a backup of very many spans through real coordinators, each in its own
+//! process with a log on disk. The workers run in this process and only pretend to work
+//! ([`super::fake_worker`]). The collection is in a memory-backed directory if there is one. A
+//! million empty files on the disk that the Raft log syncs would make the workers the bottleneck,
+//! not the coordinators.
 
 use holdfast_client::ControlApi;
 use holdfast_env::PlaintextPolicy;
@@ -19,15 +21,15 @@ use super::scratch;
 use crate::context::Context;
 use crate::exit::Exit;
 
-/// Members of the source: each is planned by a task of its own.
+/// The number of members in the source. Each has its own planning task.
 const MEMBERS: u32 = 4;
-/// Between two looks at the size of the snapshot.
+/// The interval between samples of the snapshot's size.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// A directory in memory, on Linux.
+/// A memory-backed directory on Linux.
 const IN_MEMORY: &str = "/dev/shm";
-/// What a coordinator may use at most.
+/// The maximum acceptable memory of a coordinator.
 const MEMORY_LIMIT: u64 = 256 * MIB;
-/// Checkpoints a second that there should be at least.
+/// The minimum acceptable rate of checkpoints.
 const CHECKPOINTS_PER_SECOND: f64 = 20_000.0;
 
 /// The options of the benchmark.
@@ -64,7 +66,7 @@ pub(super) async fn run(
     directory: Option<String>,
 ) -> Result<Exit, Fault> {
     let cluster = BenchCluster::start(context, plan.coordinators, directory).await?;
-    // Nobody listens there: coordinators never speak with members.
+    // Nothing listens at this address. Coordinators never connect to members.
     let members = (0..MEMBERS).map(|number| (format!("m{number}"), "127.0.0.1:9".to_owned()));
     cluster.register(SOURCE, members).await?;
     let in_memory = Path::new(IN_MEMORY).is_dir().then(|| IN_MEMORY.to_owned());
@@ -149,7 +151,7 @@ async fn measure(
     })
 }
 
-/// Notes the largest snapshot that a coordinator makes.
+/// Records the size of the largest snapshot that a coordinator writes.
 async fn watch_snapshot(directory: PathBuf, largest: Rc<Cell<u64>>) {
     loop {
         largest.set(largest.get().max(snapshot_length(&directory)));

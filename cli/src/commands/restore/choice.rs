@@ -1,4 +1,4 @@
-//! What is restored, and under which name, where the command leaves that open.
+//! Chooses what to restore, and under which name, if the command does not specify it.
 
 use futures::future::join_all;
 use holdfast_client::{ControlApi, v1};
@@ -13,7 +13,8 @@ use crate::context::Context;
 use crate::server_address::MAINTENANCE;
 use crate::typed_line;
 
-/// Older chains that are looked at: databases may have been backed up into one collection one by one.
+/// The maximum number of older chains to inspect. Databases may have been backed up into one
+/// collection one at a time.
 const CHAINS: usize = 20;
 
 /// A chain with its scope.
@@ -29,11 +30,11 @@ enum ChainScope {
     /// Whole servers, with their roles, and these databases.
     Everything(Vec<String>),
     Databases(Vec<String>),
-    /// Single tables, as they were asked for.
+    /// Individual tables, as they were requested.
     Tables(Vec<String>),
 }
 
-/// A database, and the newest chain that holds it.
+/// A database, and the newest chain that contains it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Candidate {
     database: String,
@@ -41,7 +42,7 @@ struct Candidate {
 }
 
 impl ChainContents {
-    /// Reads the layer that a restore ends with.
+    /// Reads the scope from the last layer that a restore would use.
     fn read(shown: v1::ShowBackupResponse) -> Self {
         let layers = shown.layers;
         let read = layers.iter().rposition(|layer| layer.is_read);
@@ -68,7 +69,7 @@ impl ChainContents {
     }
 }
 
-/// The databases of tables. The one that every server has counts only if there is a table in it.
+/// Returns the databases of `tables`. The maintenance database counts only if it contains a table.
 fn databases_of(tables: &[v1::LayerTable]) -> Vec<String> {
     let counts = |table: &&v1::LayerTable| table.database != MAINTENANCE || !table.table.is_empty();
     let names = tables.iter().filter(counts);
@@ -76,7 +77,7 @@ fn databases_of(tables: &[v1::LayerTable]) -> Vec<String> {
     names.into_iter().collect()
 }
 
-/// Each database once, with the first chain that holds it.
+/// Lists each database once, with the first chain that contains it.
 fn candidates<'a>(chains: impl IntoIterator<Item = &'a ChainContents>) -> Vec<Candidate> {
     let mut found: Vec<Candidate> = Vec::new();
     for chain in chains {
@@ -93,7 +94,7 @@ fn candidates<'a>(chains: impl IntoIterator<Item = &'a ChainContents>) -> Vec<Ca
 }
 
 impl RestoreInvocation {
-    /// The same with everything decided that the command leaves open.
+    /// Resolves everything that the command leaves unspecified.
     pub(super) async fn decided(
         mut self,
         context: &Context,
@@ -116,7 +117,7 @@ impl RestoreInvocation {
         Ok(self)
     }
 
-    /// Chooses what is restored where nothing is named. Gives the database if it is only one.
+    /// Chooses what to restore if no object is named. Returns the database if there is exactly one.
     async fn choose(
         &mut self,
         context: &Context,
@@ -128,7 +129,7 @@ impl RestoreInvocation {
             self.arguments.target.table = tables;
             return Ok(None);
         }
-        // A restore that names no database brings the roles of the servers along.
+        // A restore that names no database includes the servers' roles.
         let is_whole = matches!(newest.what, ChainScope::Everything(_));
         let all = match is_whole {
             true => Vec::new(),
@@ -158,7 +159,7 @@ impl RestoreInvocation {
         Ok(Some(chosen.database.clone()))
     }
 
-    /// The chains before the newest, as far as they can be read: others may be encrypted with other keys.
+    /// Returns the readable chains before the newest. Others may be encrypted with different keys.
     async fn older_chains(&self, api: &dyn ControlApi, newest: &str) -> Vec<ChainContents> {
         let request = v1::ListBackupsRequest {
             collection: self.from.0.clone(),
@@ -178,7 +179,8 @@ impl RestoreInvocation {
             .collect()
     }
 
-    /// Asks a person which database is meant (`None`: all), or refuses with the commands to type.
+    /// Asks the user which database to restore (`None` means all). If it cannot prompt, fails with
+    /// the commands to type.
     async fn ask<'a>(
         &self,
         context: &Context,
@@ -202,7 +204,8 @@ impl RestoreInvocation {
         Ok(answer.and_then(|at| candidates.get(at)))
     }
 
-    /// The command that was typed, for each database, and for all if one restore can bring them.
+    /// Repeats the typed command for each database, and for all of them if one restore can cover
+    /// them.
     fn commands(&self, candidates: &[Candidate], has_all: bool) -> String {
         let each = candidates.iter().map(|candidate| {
             let mut more = vec!["--database", candidate.database.as_str()];
@@ -221,7 +224,8 @@ impl RestoreInvocation {
         format!("{what}:\n  {}", lines.join("\n  "))
     }
 
-    /// Gives what is restored the name that the address of the server has for it, if that is free. Gives what there is to say of it.
+    /// Renames the restored database to the one in the server's address, if that name is free.
+    /// Returns a note for the user.
     fn rename(&mut self, only: Option<String>, named: &NamedDatabase) -> Option<String> {
         let arguments = &mut self.arguments;
         let (name, is_free) = match named {
@@ -256,13 +260,13 @@ fn only_one(databases: &[String]) -> Option<String> {
     }
 }
 
-/// Whether one restore can bring all of them.
+/// Returns whether all candidates are in one chain, so that one restore can cover them.
 fn is_one_chain(candidates: &[Candidate]) -> bool {
     let mut chains = candidates.windows(2);
     chains.all(|pair| matches!(pair, [left, right] if left.subdir == right.subdir))
 }
 
-/// Asks until the answer is a name, or `all`.
+/// Prompts until the answer is a database name or `all`.
 fn ask(what: &str, names: &[String], has_all: bool) -> Result<Option<usize>, Fault> {
     let all = match has_all {
         true => ", or all",

@@ -1,4 +1,4 @@
-//! The database that the address of a restore names.
+//! The database named in the destination address of a restore.
 
 use holdfast_postgres::restore::Target;
 use holdfast_types::{ErrorCode, Fault};
@@ -8,21 +8,21 @@ use crate::context::Context;
 use crate::one_shot::OpenServer;
 use crate::server_address::{MAINTENANCE, ServerAddress};
 
-/// Databases that are there to connect to: naming one says nothing of what is restored.
+/// Databases that exist only to connect to. Naming one implies nothing about what is restored.
 const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
 
-/// What the database of an address is to a restore.
+/// The meaning of an address's database for a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NamedDatabase {
-    /// It only says where to connect.
+    /// The name only selects the database to connect to.
     Any,
-    /// There is none of that name, or it holds nothing: what is restored may have the name.
+    /// The database does not exist or is empty, so the restore may use its name.
     Free(String),
-    /// It holds something.
+    /// The database is not empty.
     Taken(String),
 }
 
-/// The server that is written, and the database that its address names.
+/// The destination server, and the database that its address names.
 #[derive(Debug)]
 pub(super) struct Destination {
     pub(super) server: OpenServer,
@@ -30,7 +30,7 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    /// Opens a session on the server. A database that does not exist yet is no obstacle.
+    /// Opens a session on the server. The named database need not exist yet.
     pub(super) async fn open(
         context: &Context,
         mut server: ServerAddress,
@@ -55,7 +55,7 @@ impl Destination {
             }
             opened => opened?,
         };
-        // After FROM, the address of a database that exists says where to connect, and no more.
+        // With FROM, an existing database in the address only selects where to connect.
         let database = match request.open {
             None => NamedDatabase::Any,
             Some(_) => {

@@ -1,4 +1,4 @@
-//! Tables that are named without their database or schema.
+//! Resolves table names that lack their database or schema.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::Fault;
@@ -8,11 +8,12 @@ use super::{RestoreInvocation, invalid};
 use crate::commands::table_in;
 use crate::context::Context;
 
-/// Dots in the name of a PostgreSQL table with its database and schema.
+/// The number of dots in a fully qualified PostgreSQL table name.
 const DOTS: usize = 2;
 
 impl RestoreInvocation {
-    /// Completes the names of tables, if one table of the backup can be meant, and says which.
+    /// Qualifies each table name that matches exactly one table of the backup, and prints the
+    /// result.
     pub(super) async fn complete_tables(
         &mut self,
         context: &Context,
@@ -42,7 +43,8 @@ impl RestoreInvocation {
     }
 }
 
-/// The table, or the tables of a schema, that a name stands for among those of a backup; `None` if it is whole, or nothing can be said.
+/// Resolves a name to a table of the backup, or to the tables of a schema. Returns `None` if the
+/// name is already qualified or cannot be resolved.
 fn whole_name(typed: &str, held: &BTreeSet<String>) -> Result<Option<String>, Fault> {
     let databases = held.iter().filter_map(|table| table.split('.').next());
     let databases: BTreeSet<&str> = databases.collect();
@@ -71,12 +73,12 @@ fn whole_name(typed: &str, held: &BTreeSet<String>) -> Result<Option<String>, Fa
             _ => found.cloned().collect(),
         }
     };
-    // What stands before the table is its schema, as with pg_dump, if there is one of that name.
+    // As in pg_dump, the qualifier is a schema if one of that name exists.
     let mut found = find(true);
     if found.is_empty() {
         found = find(false);
     }
-    // As with pg_dump, that of the schema public comes first.
+    // As in pg_dump, a table in the public schema takes precedence.
     let public = found.iter().filter(|table| table.contains(".public."));
     let public: Vec<&String> = public.collect();
     let found: Vec<&String> = found.iter().collect();

@@ -1,4 +1,5 @@
-//! Holds on servers that members have left: an address that leads to another server now, or a member that was taken out.
+//! Holds on the former servers of members, after an address changed to another server or a member
+//! was removed.
 
 use holdfast_ledger::{Action, FormerHold, Outcome};
 use holdfast_proto::{CheckWhat, HoldOrder};
@@ -10,7 +11,8 @@ use crate::asking::ask_member;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 
-/// Releases a hold on the server that the member had at an address, if the member is not still there under its new one.
+/// Releases a hold on the server at a member's former address, unless the new address leads to the
+/// same server.
 pub(super) async fn release(
     core: &Core,
     term: &LeaderTerm,
@@ -49,7 +51,7 @@ pub(super) async fn release(
     }
 }
 
-/// Whether a server keeps history for the hold.
+/// Returns whether a server retains history for the hold.
 async fn is_on(
     core: &Core,
     term: &LeaderTerm,
@@ -59,14 +61,15 @@ async fn is_on(
     let what = CheckWhat::Hold(former.hold);
     match ask_member(core, term, former.kind, server, what).await.1 {
         Ok(report) => Ok(!report.holds.is_empty()),
-        // It is there, and the server has given it up.
+        // The hold exists, but the server has invalidated it.
         Err(fault) if fault.code == ErrorCode::HistoryGone => Ok(true),
         Err(fault) => Err(fault),
     }
 }
 
 async fn end(core: &Core, term: &LeaderTerm, former: &FormerHold) -> Result<(), EffectError> {
-    // What the chain would go on with is not where the member is now: its next incremental is to be refused at once.
+    // The history that the chain needs is not on the member's new server, so its next incremental
+    // must be refused immediately.
     let is_active = core.replica.read(|ledger| {
         let hold = ledger.hold(former.hold);
         hold.is_some_and(|hold| hold.releasing.is_none())
@@ -75,7 +78,8 @@ async fn end(core: &Core, term: &LeaderTerm, former: &FormerHold) -> Result<(), 
         let hold = former.hold;
         core.replica.propose(Action::DropHold { hold }).await?;
     }
-    // Answers are told apart by the member's name, and the same hold may be released on the member's present server as well.
+    // Use a distinct name. Responses are matched by member name, and the same hold may also be
+    // released on the member's current server.
     let name = Digest::of(former.member.address.as_bytes()).to_string();
     let order = HoldOrder {
         hold: former.hold,

@@ -1,4 +1,4 @@
-//! New names for tables that are restored where others have theirs.
+//! Chooses new names for restored tables whose names are taken.
 
 use holdfast_format::Manifest;
 use holdfast_proto::{CheckWhat, from_json, wire_to_fault};
@@ -12,17 +12,19 @@ use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::member_checks::look_at_all;
 
-/// Whoever asked for the restore waits for what the members say.
+/// The timeout for the members' responses. The requester is waiting.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Endings that are tried: so many restores of a table as of one minute can be there.
+/// The number of suffixes that are tried, which limits the restores of one table as of the same
+/// minute.
 const ENDINGS: u32 = 20;
 
-/// What is said if nobody could look in time. The job looks again.
+/// The note for when the members could not be checked in time. The job checks again.
 const UNKNOWN: &str = "whether the names of the tables are free is not known yet: if one is taken, the restore is refused";
 
-/// Has the names of all restored tables end alike if one of them is taken: foreign keys between them stay among them. Gives what whoever asked should
-/// know of it. The backup is not read for that, so partitions that come with their table are not looked at.
+/// Gives all restored tables the same suffix if one of their names is taken, so that foreign keys
+/// between them still refer to each other. Returns a note for the requester. This does not read the
+/// backup, so partitions that are restored with their table are not checked.
 pub(super) async fn free_names(
     core: &Core,
     spec: &mut RestoreSpec,
@@ -41,7 +43,7 @@ pub(super) async fn free_names(
     let asking = taken_endings(core, &present.term, spec, newest, exclude, &endings);
     let taken = match tokio::time::timeout(PATIENCE, Box::pin(asking)).await {
         Ok(Ok(taken)) => taken,
-        // The job fails with the same error.
+        // The job will fail with the same error.
         Ok(Err(fault)) if !fault.is_retryable() => return None,
         Ok(Err(_)) | Err(_) => return Some(UNKNOWN.to_owned()),
     };
@@ -67,7 +69,7 @@ pub(super) async fn free_names(
     Some(note)
 }
 
-/// The names that the tables of one member of the backup would get.
+/// Returns the names that the tables of one member of the backup would get.
 fn new_names(
     spec: &RestoreSpec,
     newest: &Manifest,
@@ -81,7 +83,7 @@ fn new_names(
     tables.map(|table| spec.new_name(table)).collect()
 }
 
-/// The endings with which one of the names is taken on some member.
+/// Returns the suffixes for which one of the names is taken on some member.
 async fn taken_endings(
     core: &Core,
     term: &LeaderTerm,
@@ -109,7 +111,8 @@ async fn taken_endings(
     Ok(taken)
 }
 
-/// Nothing, then `_20261222_0600`, by a clock that is so many seconds ahead of UTC, then the same with a number.
+/// Returns the suffix for an attempt: none, then `_20261222_0600` at the given UTC offset in
+/// seconds, then the same with a number.
 fn ending(as_of: Position, utc_offset: i32, number: u32) -> String {
     let time = match as_of {
         Position::Hlc(at) => {

@@ -1,4 +1,4 @@
-//! Which member of a source receives which member of a backup.
+//! Maps the members of a backup to the members of the destination source.
 
 use holdfast_format::{Chain, Manifest, ManifestMember, MemberPlan, RestorePlan};
 use holdfast_types::{
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// A member of the backup that is restored, and onto which one, if that was said.
+/// A member of the backup to restore, and its destination member, if specified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MemberMapping {
     from: MemberName,
@@ -19,7 +19,7 @@ pub(super) struct MemberMapping {
 impl FromStr for MemberMapping {
     type Err = Fault;
 
-    /// Reads `NAME`, or `NAME=MEMBER`.
+    /// Parses `NAME` or `NAME=MEMBER`.
     fn from_str(text: &str) -> Result<Self, Fault> {
         Ok(match text.split_once('=') {
             None => Self {
@@ -34,7 +34,7 @@ impl FromStr for MemberMapping {
     }
 }
 
-/// Reads choices: no member twice, on neither side.
+/// Parses member choices. No member may appear twice on either side.
 ///
 /// # Errors
 /// `InvalidArgument`.
@@ -63,12 +63,12 @@ pub(super) fn read_choices(texts: &[String]) -> Result<Vec<MemberMapping>, Fault
     Ok(choices)
 }
 
-/// The members of the backup that are chosen; none if all are restored.
+/// Returns the chosen members of the backup. An empty list means all.
 pub(super) fn chosen_members(choices: &[MemberMapping]) -> Vec<&MemberName> {
     choices.iter().map(|choice| &choice.from).collect()
 }
 
-/// The member whose log a place is in: the chosen one, or the only one that there is.
+/// Returns the member whose log an LSN refers to: the chosen member, or the only one.
 ///
 /// # Errors
 /// `InvalidArgument` if there are several.
@@ -97,11 +97,12 @@ pub(super) fn member_of_log<'a>(
     }
 }
 
-/// Refuses what is asked for by name if the backup was made without a part of it: members may have tables of their own under one name, and a pattern does not
-/// say what it lacks. Whole databases tell of their tables when they are restored, and a whole source of its databases.
+/// Refuses a named target if the backup was made without a part of it. Members may each have their
+/// own table under one name, and a pattern does not reveal what is missing. A restore of whole
+/// databases reports their missing tables instead, and one of a whole source its missing databases.
 ///
 /// # Errors
-/// `NotCovered` with the reason.
+/// `NotCovered`, with the reason.
 pub(super) fn check_missing(
     newest: &Manifest,
     target: &Target,
@@ -142,12 +143,13 @@ pub(super) fn check_missing(
     Ok(())
 }
 
-/// Leaves in the plan what is restored of the chosen members; without a choice of all. Members of a source whose history is a log are left
-/// out if nothing of them is restored: they would be asked for what they never had. One of which the backup lacks a database stays, and tells of it.
+/// Narrows the plan to the chosen members, or keeps all if none is chosen. Members of a log-based
+/// source are dropped if nothing of them is restored, because they would be asked for data that
+/// they never had. A member for which the backup lacks a database is kept, so that it reports this.
 ///
 /// # Errors
-/// `NotFound` for a member that the backup does not have or that has nothing of the target, and for a part of the target that no chosen
-/// member has.
+/// `NotFound` for a member that is not in the backup or has nothing of the target, and for a part
+/// of the target that no chosen member has.
 pub(super) fn choose(
     mut plan: RestorePlan,
     newest: &Manifest,
@@ -203,7 +205,7 @@ fn list<T: fmt::Display>(items: impl Iterator<Item = T>) -> String {
         .join(", ")
 }
 
-/// What was asked for by name must be on one of the chosen members.
+/// Checks that every named object is on one of the chosen members.
 fn check_all_there(plan: &RestorePlan, target: &Target) -> Result<(), Fault> {
     let held = || {
         let members = plan.members.iter().flat_map(|member| &member.relations);
@@ -235,10 +237,12 @@ fn check_all_there(plan: &RestorePlan, target: &Target) -> Result<(), Fault> {
     }
 }
 
-/// Maps the members of a plan: as chosen, or to the one of the same name, or else to the only other one in the same place.
+/// Maps each member of a plan to the chosen member, or to the one with the same name, or else to
+/// the only other one in the same locality.
 ///
 /// # Errors
-/// `FailedPrecondition` for a member without counterpart, `NotFound` for one that was chosen and is not there.
+/// `FailedPrecondition` for a member without a counterpart. `NotFound` for a chosen member that
+/// does not exist.
 pub(super) fn map_members(
     plan: &RestorePlan,
     newest: &Manifest,
@@ -284,7 +288,7 @@ pub(super) fn map_members(
                 member: free.remove(index).clone(),
                 from: from.name.clone(),
             }),
-            // Nothing of it is restored, nor to be told: it needs no counterpart.
+            // The member has nothing to restore or report, so it needs no counterpart.
             None if from.relations.is_empty() && !newest.kind.is_logged() => {}
             None => return Err(no_counterpart(&from.name, held, source)),
         }
@@ -298,7 +302,7 @@ pub(super) fn map_members(
             ),
         ));
     }
-    // In the order of the backup's members, whatever the way they were found.
+    // Use the order of the backup's members, regardless of how each was matched.
     let order = |member: &RestoreMember| {
         plan.members
             .iter()
@@ -359,7 +363,8 @@ mod tests {
         text.parse().expect("a name")
     }
 
-    /// A backup of `m1` (`bank.public.accounts`) in eu, and of `m2` (`shop.public.orders`) in us.
+    /// Returns a backup of `m1` (`bank.public.accounts`) in eu, and of `m2` (`shop.public.orders`)
+    /// in us.
     fn backup(kind: SourceKind) -> (RestorePlan, Manifest) {
         let table = |text: &str| text.parse::<TableName>().expect("a table");
         let members = [
@@ -441,7 +446,7 @@ mod tests {
         }
     }
 
-    /// The way from request to mapping: `from>onto` for each member.
+    /// Resolves a request to its mapping, as `from>onto` for each member.
     fn mapping(
         target: &Target,
         choices: &[&str],
@@ -465,7 +470,7 @@ mod tests {
     const SAME: &[(&str, &str)] = &[("m1", "region=eu"), ("m2", "region=us")];
     const ELSEWHERE: &[(&str, &str)] = &[("a", "region=us"), ("b", "region=ap")];
 
-    /// A target, choices, the members that there are, and what comes of it.
+    /// A target, the choices, the existing members, and the expected result.
     type Case<'a, T> = (&'a Target, &'a [&'a str], &'a [(&'a str, &'a str)], T);
 
     #[test]
@@ -488,7 +493,7 @@ mod tests {
                 SAME,
                 &["m1>m2", "m2>m1"],
             ),
-            // A member that has nothing of it is not asked.
+            // A member that has nothing of the target is left out.
             (&shop, &[], SAME, &["m2>m2"]),
         ];
         for (target, choices, onto, expected) in cases {
@@ -561,7 +566,8 @@ mod tests {
         assert_eq!(mapped.expect("one is enough").len(), 1);
     }
 
-    /// Both members have a database `shop`; the layer was made without that of `m2`, and without a table of that of `m1`.
+    /// Both members have a database `shop`. The layer lacks that database on `m2`, and one of its
+    /// tables on `m1`.
     #[test]
     fn what_a_member_lacks_is_refused_by_name_and_told_of_a_whole_source() {
         let (mut plan, mut newest) = backup(SourceKind::Postgres);

@@ -1,30 +1,30 @@
-//! What restored databases and tables are called.
+//! The new names of restored databases and tables.
 
 use holdfast_types::{DatabaseName, ErrorCode, Fault, SourceKind, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest name of a database, schema or table.
+/// The maximum length of a database, schema or table name.
 const MAX_NAME: usize = 256;
 
-/// New names, as they were asked for.
+/// The requested new names.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct NewNames {
-    /// Tables: the database they go to.
+    /// The destination database for tables.
     pub(super) into_db: Option<DatabaseName>,
-    /// Tables: the schema they go to.
+    /// The destination schema for tables.
     pub(super) into_schema: Option<String>,
-    /// One table: its name, without database and schema.
+    /// The new name of a single table, without database and schema.
     pub(super) table: Option<String>,
-    /// One database: its name.
+    /// The new name of a single database.
     pub(super) database: Option<DatabaseName>,
 }
 
-/// Names that change: old → new.
+/// The names that change, from old to new.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Renames {
-    /// Of databases.
+    /// The renamed databases.
     pub(super) databases: BTreeMap<DatabaseName, DatabaseName>,
-    /// Of tables, where more than the database changes.
+    /// The renamed tables, if more than their database changes.
     pub(super) tables: BTreeMap<TableName, TableName>,
 }
 
@@ -33,7 +33,7 @@ fn invalid(text: impl Into<String>) -> Fault {
 }
 
 impl NewNames {
-    /// Checks that they go with the target.
+    /// Checks that the new names are valid for the target.
     ///
     /// # Errors
     /// `InvalidArgument`.
@@ -96,7 +96,7 @@ impl NewNames {
         Ok(())
     }
 
-    /// Checks that a kind of source can do it.
+    /// Checks that a kind of source supports the new names.
     ///
     /// # Errors
     /// `Unsupported`.
@@ -117,7 +117,7 @@ impl NewNames {
         }
     }
 
-    /// The names that change in a target without patterns. Two tables must not get the same one.
+    /// Computes the renames for a target without patterns. Two tables must not get the same name.
     ///
     /// # Errors
     /// `InvalidArgument`.
@@ -191,7 +191,7 @@ mod tests {
         Target::Databases(names.iter().map(ToString::to_string).collect())
     }
 
-    /// `into_db/into_schema/new_table_name/new_db_name`, each perhaps empty.
+    /// Parses `into_db/into_schema/new_table_name/new_db_name`, where each part may be empty.
     fn names(text: &str) -> NewNames {
         let mut given = text
             .split('/')

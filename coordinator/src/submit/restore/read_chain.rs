@@ -1,7 +1,8 @@
-//! Which chain of a collection a restore reads.
+//! Chooses the chain of a collection that a restore reads.
 //!
-//! Where none is chosen it is the newest. An instant that this one does not cover may be covered by an older one of the same source: then that is read, and whoever
-//! asked is told. The same goes for what the newest backup does not have any more, if its last state is asked for.
+//! The default is the newest chain. If it does not cover the requested instant but an older chain
+//! of the same source does, that one is read and the requester gets a note. The same applies if the
+//! newest backup no longer has the target and its last state is requested.
 
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
 use holdfast_format::Chain;
@@ -12,24 +13,26 @@ use super::members::{chosen_members, member_of_log};
 use crate::core::Core;
 use crate::encryption::open_chain;
 
-/// Older chains that are looked into: those of other sources may lie between them, and of places in a log a list says nothing.
+/// The maximum number of older chains to open. Chains of other sources may lie in between, and a
+/// listing has no LSNs.
 const MOST_CHAINS: usize = 32;
 
 /// The chain that a restore reads.
 pub(super) struct RestoreChain {
     pub(super) chain: Chain,
     pub(super) encryption: Option<ChainKey>,
-    /// That it is not the newest one, or is not read to its end.
+    /// A note that this is not the newest chain, or that it is not read to its end.
     pub(super) note: Option<String>,
-    /// The end of the last layer that has the target, if that is not the chain's.
+    /// The end of the last layer that has the target, if that is not the chain's end.
     pub(super) last_state: Option<Hlc>,
 }
 
-/// Finds the chain, and opens it.
+/// Finds and opens the chain.
 ///
 /// # Errors
-/// `NotCovered` for an instant that no chain of the source covers, with the nearest ones that one of them does. Of a place in a log the newest chain is given
-/// then, and says itself what it has.
+/// `NotCovered` for an instant that no chain of the source covers, with the nearest covered
+/// instants. For an uncovered LSN, the newest chain is returned instead, and reports its own range
+/// later.
 pub(super) async fn find_chain(
     core: &Core,
     parsed: &RestoreRequest,
@@ -64,7 +67,7 @@ pub(super) async fn find_chain(
         let found = match open(core, parsed, &store, &chosen).await {
             Ok(found) => found,
             Err(fault) if fault.is_retryable() => return Err(fault),
-            // It has other keys, or is damaged.
+            // The chain has other keys, or is damaged.
             Err(fault) => {
                 closed = closed.or(ends_after(summary, position).then_some(fault));
                 continue;
@@ -85,7 +88,7 @@ pub(super) async fn find_chain(
             });
         }
         others.push(found.chain);
-        // What is older ended before.
+        // All older chains ended before the position.
         if !ends_after(summary, position) {
             break;
         }
@@ -100,7 +103,8 @@ pub(super) async fn find_chain(
     }
 }
 
-/// Finds the newest state that has all of the target. If none has, the newest chain is given, and says itself what it lacks.
+/// Finds the newest state that contains the whole target. If there is none, returns the newest
+/// chain, which later reports what it lacks.
 async fn find_last_state(
     core: &Core,
     parsed: &RestoreRequest,
@@ -126,7 +130,7 @@ async fn find_last_state(
         let found = match open(core, parsed, store, &chosen).await {
             Ok(found) => found,
             Err(fault) if fault.is_retryable() => return Err(fault),
-            // It has other keys, or is damaged.
+            // The chain has other keys, or is damaged.
             Err(_) => continue,
         };
         let last = found.chain.newest_with(&parsed.target, &members);
@@ -138,7 +142,7 @@ async fn find_last_state(
 }
 
 impl RestoreChain {
-    /// The chain up to a state that is not the newest one.
+    /// Limits the chain to a state that is not the newest one.
     fn up_to(self, last_state: Option<Hlc>, parsed: &RestoreRequest) -> Self {
         let note = last_state.map(|end| {
             format!(
@@ -171,7 +175,8 @@ async fn open(
     })
 }
 
-/// Whether a position is in a chain; also if it can be in none, which is said when the restore is planned.
+/// Returns whether a chain covers a position. Also returns true for a position that no chain could
+/// cover, which planning then reports.
 fn covers(chain: &Chain, parsed: &RestoreRequest, position: Position) -> bool {
     let found = match position {
         Position::Hlc(at) => chain.resolve_as_of(Some(at)),
@@ -190,7 +195,8 @@ fn is_of_one_source(one: &Chain, other: &Chain) -> bool {
     source(one) == source(other)
 }
 
-/// Whether a chain can be restored to a time before a position, or even to it; of a place in a log a list does not tell.
+/// Returns whether a chain's earliest restore point is at or before a position. Always true for an
+/// LSN, which a listing cannot judge.
 fn begins_before(chain: &ChainSummary, position: Position) -> bool {
     match position {
         Position::Hlc(at) => chain.start.wall <= at.wall,
@@ -198,7 +204,8 @@ fn begins_before(chain: &ChainSummary, position: Position) -> bool {
     }
 }
 
-/// Whether a chain goes on until a position, or beyond it; of a place in a log a list does not tell.
+/// Returns whether a chain ends at or after a position. Always true for an LSN, which a listing
+/// cannot judge.
 fn ends_after(chain: &ChainSummary, position: Position) -> bool {
     match position {
         Position::Hlc(at) => chain.end.wall >= at.wall,

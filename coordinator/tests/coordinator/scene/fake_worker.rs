@@ -1,4 +1,4 @@
-//! A worker without a source: it speaks the protocol, and puts real objects into the collection.
+//! A worker without a source. It implements the protocol and writes real objects to the collection.
 
 use super::{PATIENCE, TestHost, cluster_key, log};
 use bytes::Bytes;
@@ -28,11 +28,11 @@ use tonic::Streaming;
 /// How a worker behaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WorkerBehaviour {
-    /// Does what it is granted, and stops when it is told to. Plans this many spans.
+    /// Runs its tasks and stops on request. Plans this many spans.
     Diligent(u32),
-    /// Plans diligently, then takes spans and reports nothing; stops when it is told to.
+    /// Plans normally, then accepts spans but reports nothing. Stops on request.
     Idle(u32),
-    /// The same, and does not stop either.
+    /// Like `Idle`, but ignores requests to stop.
     Deaf(u32),
     /// Fails every span.
     Clumsy(u32),
@@ -49,15 +49,15 @@ pub(crate) struct WorkerLog {
     pub(crate) holds_advanced: u64,
     /// The specifications of the jobs that it planned.
     pub(crate) specs: Vec<JobSpec>,
-    /// Members that it was asked to look at.
+    /// The members that it was asked to check.
     pub(crate) looked_at: Vec<String>,
-    /// Bytes of log that every hold keeps; it may keep 100.
+    /// The bytes of log that each hold retains. The budget is 100.
     pub(crate) log_kept: u64,
-    /// Slots on every member, whosever they are.
+    /// The slots on every member, regardless of owner.
     pub(crate) slots: Vec<v1::HoldStanding>,
-    /// A hold that is not on the members any more.
+    /// A hold that no longer exists on the members.
     pub(crate) dropped: Option<HoldId>,
-    /// A hold whose log is gone, which only an incremental finds.
+    /// A hold whose log is gone. Only an incremental detects this.
     pub(crate) emptied: Option<HoldId>,
     pub(crate) ended: bool,
     pub(crate) held: BTreeMap<Lease, Grant>,
@@ -71,13 +71,13 @@ pub(crate) struct FakeWorker {
 }
 
 impl Drop for FakeWorker {
-    /// As `kill -9`: the stream breaks without a word.
+    /// Breaks the stream without notice, as `kill -9` would.
     fn drop(&mut self) {
         self.tasks.iter().for_each(tokio::task::JoinHandle::abort);
     }
 }
 
-/// Opens a stream and says hello; gives the first answer.
+/// Opens a stream, sends the hello and returns the first response.
 async fn hello(
     env: &Env,
     address: &str,
@@ -113,12 +113,12 @@ fn message(body: Up) -> v1::WorkerMessage {
 }
 
 impl FakeWorker {
-    /// Says hello, and gives the first answer.
+    /// Sends a hello and returns the first response.
     pub(crate) async fn first_answer(place: &TestHost, introduction: v1::Hello) -> Down {
         hello(&place.env, &place.address, introduction).await.2
     }
 
-    /// Joins as a new process that holds nothing.
+    /// Joins as a new process without leases.
     pub(crate) async fn join(
         place: &TestHost,
         id: &str,
@@ -129,7 +129,7 @@ impl FakeWorker {
         Self::join_with(place, id, incarnation, locality, behaviour, Vec::new()).await
     }
 
-    /// Joins as a process that goes on with leases.
+    /// Joins as a process that resumes its leases.
     pub(crate) async fn join_with(
         place: &TestHost,
         id: &str,
@@ -207,7 +207,7 @@ impl FakeWorker {
             .expect("open");
     }
 
-    /// Puts the object of a span without a report.
+    /// Writes a span's object without reporting it.
     pub(crate) async fn transfer(place: &TestHost, grant: &Grant) -> LeaseReportBody {
         transfer(&place.env, &place.stores, grant).await
     }
@@ -305,7 +305,7 @@ impl TaskRunner {
             WorkerBehaviour::Diligent(_) | WorkerBehaviour::Idle(_) => {
                 let report = match &order.what {
                     CheckWhat::Missing(target) => missing(target),
-                    // The names themselves, and those with the first ending.
+                    // The plain names, and the names with the first suffix.
                     CheckWhat::TakenEndings(_, endings) => to_json(&endings[..2].to_vec()),
                     _ => format!("{{\"server\":\"{} of kind {}{what}\"}}", name, order.kind).into(),
                 };
@@ -411,7 +411,7 @@ fn not_at_home() -> Fault {
     Fault::new(ErrorCode::Unavailable, "the member is not at home")
 }
 
-/// One relation, cut into spans by one-byte keys.
+/// Plans one relation, split into spans by one-byte keys.
 fn plan(spans: u32) -> LeaseReportBody {
     let key = cluster_key();
     let bound = |index: u32| key.seal_bound(&index.to_be_bytes());
@@ -448,7 +448,8 @@ fn plan(spans: u32) -> LeaseReportBody {
     }
 }
 
-/// Does a span in one part: a backup puts an object of one row, a restore or verification only says that it did.
+/// Runs a span in one part. A backup writes an object with one row. A restore or verification only
+/// reports success.
 async fn transfer(env: &Env, stores: &Arc<dyn StoreProvider>, grant: &Grant) -> LeaseReportBody {
     let Work::Span(span) = &grant.work else {
         panic!("not a span");
@@ -497,7 +498,8 @@ async fn transfer(env: &Env, stores: &Arc<dyn StoreProvider>, grant: &Grant) -> 
     }
 }
 
-/// Members here have everything but what is called so.
+/// Reports the missing names of a target. Fake members have everything except names that start with
+/// `nosuch`.
 fn missing(target: &Target) -> Bytes {
     let names: Vec<String> = match target {
         Target::Source => Vec::new(),

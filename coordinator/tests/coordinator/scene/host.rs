@@ -1,4 +1,4 @@
-//! Where a worker finds its leader and its stores.
+//! The leader's address and the stores, for a fake worker.
 
 use super::Trio;
 use holdfast_collection::StoreProvider;
@@ -13,7 +13,7 @@ pub(crate) struct TestHost {
 }
 
 impl TestHost {
-    /// A node of a cluster of three.
+    /// Returns the host for one node of a three-node cluster.
     pub(crate) fn of(trio: &Trio, node: u64) -> Self {
         Self {
             env: trio.env.clone(),

@@ -1,4 +1,4 @@
-//! What a fake worker makes of a source whose history is a log: a database `bank` with a table, settled by a span of its own.
+//! The fake worker's log-based source: a database `bank` with one table and a settling span.
 
 use holdfast_collection::{CollectionStore, DataName, StoreProvider};
 use holdfast_env::Env;
@@ -39,7 +39,7 @@ fn table() -> Relation {
     relation(TABLE, name)
 }
 
-/// An incremental has its log only.
+/// Plans a member. An incremental has only the span for its log.
 pub(crate) fn plan(spec: &BackupSpec, member: u32) -> LeaseReportBody {
     let span = |relation, settles| PlannedSpan {
         relation,
@@ -66,7 +66,8 @@ pub(crate) fn plan(spec: &BackupSpec, member: u32) -> LeaseReportBody {
     }
 }
 
-/// Does a span in one part; a settling one ends now, by the clock and by the count of its microseconds. That of a compaction ends as what it merges did.
+/// Runs a span in one part. A settling span ends at the current time, and uses its microseconds as
+/// the position. In a compaction it ends where the merged layers end.
 pub(crate) async fn transfer(
     env: &Env,
     stores: &Arc<dyn StoreProvider>,

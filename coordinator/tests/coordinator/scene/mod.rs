@@ -1,4 +1,4 @@
-//! A coordinator in a temporary directory, and workers that do what the test says.
+//! A coordinator in a temporary directory, and workers that the test controls.
 
 mod fake_worker;
 mod host;
@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No step of a test takes longer.
+/// The timeout for each step of a test.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// One coordinator with its collections in memory.
@@ -65,7 +65,7 @@ pub(crate) fn config(directory: &Path, node: u64) -> CoordinatorConfig {
 }
 
 impl Scene {
-    /// The chains of a collection, with their single backups.
+    /// Lists the chains of a collection, including their backups.
     pub(crate) async fn chains(&self, collection: &str) -> Vec<v1::Chain> {
         let request = v1::ListBackupsRequest {
             collection: collection.to_owned(),
@@ -76,13 +76,14 @@ impl Scene {
         self.api.list_backups(request).await.expect("listed").chains
     }
 
-    /// A cluster of one, which leads, with short leases and one source, `bank`, with members in the given localities.
+    /// Starts a single-node cluster with short leases and one source, `bank`, whose members are in
+    /// the given localities.
     pub(crate) async fn start(localities: &[&str]) -> Self {
         let stores = Arc::new(SystemStores::new(Env::system().disk));
         Self::start_with(localities, stores).await
     }
 
-    /// The same with these stores.
+    /// Like `start`, with the given stores.
     pub(crate) async fn start_with(localities: &[&str], stores: Arc<dyn StoreProvider>) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let env = node_env();
@@ -110,7 +111,7 @@ impl Scene {
         scene
     }
 
-    /// The same node again, as after a restart of its process.
+    /// Restarts the node, as if its process had restarted.
     pub(crate) async fn restart(self) -> Self {
         let Self {
             handle,
@@ -175,7 +176,7 @@ impl Scene {
         self.api.control_job(request).await.expect(verb)
     }
 
-    /// Where its workers find it.
+    /// Returns the host that workers connect to.
     pub(crate) fn place(&self) -> TestHost {
         TestHost {
             env: self.env.clone(),
@@ -229,12 +230,12 @@ pub(crate) fn incremental() -> v1::SubmitBackupRequest {
     }
 }
 
-/// Gives a hold up unless it is needed.
+/// Builds a request to drop a hold unless it is in use.
 pub(crate) fn give_up(hold: u64) -> v1::DropHoldRequest {
     v1::DropHoldRequest { hold, force: false }
 }
 
-/// Asks again and again until there is an answer.
+/// Polls until `ask` returns a value.
 pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     what: &str,
     mut ask: impl FnMut() -> F,
@@ -253,7 +254,7 @@ pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     }
 }
 
-/// Runs a test on a thread of its own, as a process runs its actors.
+/// Runs a test on a single-threaded runtime, as a process runs its actors.
 pub(crate) fn play<F: Future<Output = ()>>(scene: F) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -17,7 +17,7 @@ pub(crate) struct Trio {
 }
 
 impl Trio {
-    /// Starts three nodes and founds a cluster of them.
+    /// Starts three nodes and initialises a cluster of them.
     pub(crate) async fn start() -> Self {
         let env = super::node_env();
         let mut trio = Self {
@@ -49,7 +49,7 @@ impl Trio {
         trio
     }
 
-    /// Starts a node that waits to be added, or goes on where it was.
+    /// Starts a node, which waits to be added or resumes from its stored state.
     pub(crate) async fn start_node(&mut self, node: u64) {
         let config = config(self.directory.path(), node);
         let handle = Coordinator::start(config, self.env.clone(), Arc::clone(&self.stores))
@@ -58,7 +58,7 @@ impl Trio {
         self.nodes.insert(node, handle);
     }
 
-    /// The node that leads.
+    /// Returns the leader.
     pub(crate) async fn leader(&self) -> u64 {
         until("a leader is in office", || async {
             self.nodes
@@ -69,7 +69,7 @@ impl Trio {
         .await
     }
 
-    /// Any node that does not lead.
+    /// Returns any follower.
     pub(crate) async fn follower(&self) -> u64 {
         let leader = self.leader().await;
         *self

@@ -36,7 +36,7 @@ fn words_end_with_what_is_between_them() {
     ] {
         assert_eq!(words_of(text), words, "{text}");
     }
-    // Across the bytes that are looked at at once, wherever a word lies in them.
+    // Test words at every alignment across a chunk boundary.
     let list = ["one ", "seven ", "eleven, ", "I ", "it. "];
     for skipped in 0..70 {
         let words: Vec<&str> = (0..60).map(|at| list[(at * 7 + skipped) % 5]).collect();
@@ -69,7 +69,7 @@ fn text() -> impl Strategy<Value = Vec<Vec<u8>>> {
     proptest::collection::vec(field, 0..60)
 }
 
-/// What texts of one column are written with.
+/// The writer state of one column.
 #[derive(Default)]
 struct Column(Words, WordList);
 
@@ -112,7 +112,8 @@ proptest! {
         let (data, mut stored) = written(&fields, &mut Column::default());
         let at = at.index(stored.len());
         stored[at] = byte;
-        // It must neither panic nor take memory beyond the text's; the block's checksum finds the damage.
+        // Decoding must not panic or allocate more than the text's length. The block's checksum
+        // detects the damage.
         let (mut zstd, mut from, mut text) = (None, 0, Vec::new());
         let mut source = BlockInput::new(&mut zstd, &stored, &mut from);
         let _ = read(&mut source, data.len(), &mut text);
@@ -142,9 +143,9 @@ fn a_list_does_for_the_next_text_while_that_has_its_words() {
     for (words, rows, listed, may_do) in [
         (&old, 400, "water", true),
         (&old, 300, "water", true),
-        // The list stands for more than this text.
+        // The reused list covers more than this text.
         (&new, 2, "air", true),
-        // Other words: a list of their own, and it is not tried again.
+        // Different words get their own list, and reuse is not tried again.
         (&old, 300, "water", false),
         (&new, 300, "air", false),
     ] {

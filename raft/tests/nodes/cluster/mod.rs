@@ -1,4 +1,5 @@
-//! A small cluster in one process: real sockets on loopback, disks in memory that lose what was not synced.
+//! A small in-process cluster, with real loopback sockets and in-memory disks that lose unsynced
+//! writes.
 
 mod net;
 mod toy;
@@ -16,16 +17,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// The id of the clusters here.
+/// The id of every test cluster.
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-/// Where every node keeps its files, each on a disk of its own.
+/// The data directory of every node, each on its own disk.
 pub(crate) const DIR: &str = "/data";
 
-/// How long anything may take.
+/// The timeout for any step.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// One coordinator: its disk and network outlive its lives.
+/// One coordinator. Its disk and network survive restarts.
 pub(crate) struct Host {
     pub(crate) id: u64,
     pub(crate) address: String,
@@ -59,7 +60,7 @@ pub(crate) fn env(disk: &MemoryDisk, net: &Arc<CuttableNet>) -> Env {
 }
 
 impl Host {
-    /// A new node on an empty disk.
+    /// Starts a new node on an empty disk.
     pub(crate) async fn new(id: u64, tune: fn(&mut RaftConfig)) -> Self {
         let net = Arc::new(CuttableNet::default());
         let disk = MemoryDisk::new();
@@ -99,14 +100,14 @@ impl Host {
         })
     }
 
-    /// Stops it in good order.
+    /// Shuts the node down cleanly.
     pub(crate) async fn stop(self) -> StoppedNode {
         self.node.shutdown().await;
         let disk = self.disk.clone();
         self.close(disk).await
     }
 
-    /// Cuts its power: its disk forgets what was not synced, its connections break.
+    /// Simulates a power failure: the disk loses unsynced writes, and the connections break.
     pub(crate) async fn kill(self, seed: u64) -> StoppedNode {
         let disk = self.disk.crash(seed);
         self.close(disk).await
@@ -153,7 +154,7 @@ impl Host {
     }
 }
 
-/// A node that does not run.
+/// A stopped node.
 pub(crate) struct StoppedNode {
     pub(crate) id: u64,
     pub(crate) address: String,
@@ -172,7 +173,7 @@ impl StoppedNode {
     }
 }
 
-/// Starts nodes 1 to `count` and founds a cluster.
+/// Starts nodes 1 to `count` and initialises a cluster.
 pub(crate) async fn found(count: u64, tune: fn(&mut RaftConfig)) -> Vec<Host> {
     let mut hosts = Vec::new();
     for id in 1..=count {
@@ -190,7 +191,7 @@ pub(crate) async fn found(count: u64, tune: fn(&mut RaftConfig)) -> Vec<Host> {
     hosts
 }
 
-/// Waits until something is so.
+/// Waits until `check` returns true.
 pub(crate) async fn eventually(what: &str, mut check: impl FnMut() -> bool) {
     let waited = tokio::time::timeout(PATIENCE, async {
         while !check() {
@@ -200,7 +201,7 @@ pub(crate) async fn eventually(what: &str, mut check: impl FnMut() -> bool) {
     assert!(waited.await.is_ok(), "never: {what}");
 }
 
-/// Waits for a leader that its followers know, and gives its place in the list.
+/// Waits for a leader that its followers recognise, and returns its index in `hosts`.
 pub(crate) async fn leader(hosts: &[Host]) -> usize {
     let found = || {
         let leader = hosts.iter().position(Host::is_leader)?;
@@ -220,7 +221,7 @@ pub(crate) async fn leader(hosts: &[Host]) -> usize {
         .expect("a leader")
 }
 
-/// Waits until all nodes have applied the same, and checks that they agree.
+/// Waits until all nodes have applied the same entries, and checks that they agree.
 pub(crate) async fn converge(hosts: &[Host]) {
     eventually("all nodes applied the same", || {
         let first = hosts[0].node.digest();
@@ -229,7 +230,7 @@ pub(crate) async fn converge(hosts: &[Host]) {
     .await;
 }
 
-/// Repeats what may fail for a moment, as when the leader changes.
+/// Retries an action after transient errors, such as a change of leader.
 pub(crate) async fn insist(mut action: impl AsyncFnMut() -> Result<(), Fault>) {
     let insisted = tokio::time::timeout(PATIENCE, async {
         while let Err(fault) = action().await {
@@ -240,7 +241,7 @@ pub(crate) async fn insist(mut action: impl AsyncFnMut() -> Result<(), Fault>) {
     insisted.await.expect("in time");
 }
 
-/// The names of the files on a disk.
+/// Returns the names of the files on a disk.
 pub(crate) fn files(disk: &MemoryDisk) -> Vec<String> {
     disk.list(DIR).expect("lists")
 }

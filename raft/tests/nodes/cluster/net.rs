@@ -1,4 +1,5 @@
-//! Loopback that can be cut: open connections break, new ones are refused, in both directions.
+//! A loopback network that can be cut. Open connections then break and new ones are refused, in
+//! both directions.
 
 use holdfast_env::{Connection, Listener, Net, Socket, SystemNet};
 use std::io;

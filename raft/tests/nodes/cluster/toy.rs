@@ -1,11 +1,11 @@
-//! A state machine that remembers numbers.
+//! A state machine that stores numbers.
 
 use holdfast_raft::{LogPosition, StateMachine};
 use holdfast_types::{Digest, ErrorCode, Fault};
 use std::io;
 use std::time::Duration;
 
-/// Remembers a number.
+/// A command that appends a number.
 #[derive(Debug, Clone)]
 pub(crate) struct Append {
     pub(crate) value: u64,
@@ -16,7 +16,7 @@ pub(crate) struct Append {
 impl Append {
     /// A value that takes long to apply, and to write into a snapshot.
     pub(crate) const SLOW: u64 = u64::MAX;
-    /// How long.
+    /// The time that `SLOW` takes.
     pub(crate) const DELAY: Duration = Duration::from_millis(300);
 
     pub(crate) fn new(value: u64) -> Self {

@@ -1,4 +1,5 @@
-//! What a server is at a moment: its log, its tables, and commits that are in the log and not seen yet.
+//! A model server's state: its log, its tables, and the commits that are logged but not yet
+//! visible.
 
 use holdfast_postgres::layout::{FileNode, Lsn, Oid};
 use holdfast_types::{HoldId, Timestamp};
@@ -14,13 +15,14 @@ use crate::model::heap::Heap;
 use crate::model::log::{Columns, LogRecord, Write, apply, note_columns};
 use crate::model::rows::{COLUMNS, ModelRow, ModelRows, layout};
 
-/// Bytes of log that a transaction takes.
+/// The log size of one transaction, in bytes.
 const RECORD: u64 = 64;
-/// Files of transactions are numbered from here.
+/// The base for the numbers of files that transactions create.
 const FIRST_FILE: u32 = 100_000;
-/// How long a commit may be in the log before it is seen, in milliseconds.
+/// The maximum usual delay before a logged commit becomes visible, in milliseconds.
 const LONGEST_INVISIBLE: u64 = 60;
-/// Part of the commits that wait for something else, a standby for instance, and how long.
+/// The fraction of commits that wait longer, for example for a standby. `WAITS` is the delay in
+/// milliseconds.
 const WAITING: f64 = 0.03;
 const WAITS: std::ops::RangeInclusive<u64> = 300..=2_500;
 
@@ -29,32 +31,33 @@ const WAITS: std::ops::RangeInclusive<u64> = 300..=2_500;
 pub(super) struct ServerState {
     pub(super) heaps: BTreeMap<Oid, Heap>,
     pub(super) log: Vec<LogRecord>,
-    /// All tables after all of the log.
+    /// All tables, as of the end of the log.
     pub(super) present: Arc<ModelRows>,
-    /// Commits that are in the log and not seen yet, and when they will be.
+    /// Commits that are logged but not yet visible, and when each becomes visible.
     invisible: Vec<(Duration, LogRecord)>,
     pub(super) end: Lsn,
     next_xid: u32,
     next_attnum: i16,
-    /// The numbers of the columns that were added, after all of the log.
+    /// The numbers of the added columns, as of the end of the log.
     columns: Columns,
     pub(super) slots: BTreeMap<HoldId, Slot>,
     pub(super) databases: BTreeMap<String, ModelDatabase>,
     pub(super) rng: StdRng,
     pub(super) connection_loss: f64,
     pub(super) violation: Option<String>,
-    /// Whether slots were ever lost: then those that are there may be younger than what rests on them.
+    /// Whether slots were ever lost. If so, an existing slot may be newer than the chain that
+    /// depends on it.
     pub(super) lost_slots: bool,
     pub(super) moves: u64,
 }
 
-/// The file that a transaction gives a table.
+/// Returns the file that transaction `xid` creates for a table.
 pub(super) fn file_of(xid: u32) -> FileNode {
     FileNode(FIRST_FILE + xid)
 }
 
 impl ServerState {
-    /// Of a server with these empty tables.
+    /// Creates the state of a server with these empty tables.
     pub(super) fn new(seed: u64, tables: &[(Oid, &str)]) -> Self {
         let heap = |(oid, name): &(Oid, &str)| (*oid, Heap::new(layout(*oid, name)));
         let empty = |(oid, _): &(Oid, &str)| (*oid, BTreeMap::new());
@@ -77,7 +80,7 @@ impl ServerState {
         }
     }
 
-    /// Commits a transaction: it is in the log now, and seen a little later.
+    /// Commits a transaction. It is logged immediately and becomes visible a little later.
     pub(super) fn commit(&mut self, mut writes: Vec<Write>, now: Duration) {
         self.complete(&mut writes);
         let logged = LogRecord {
@@ -92,7 +95,8 @@ impl ServerState {
             true => self.rng.random_range(WAITS),
             false => self.rng.random_range(0..=LONGEST_INVISIBLE),
         };
-        // What is committed later may be seen earlier, unless both write the same rows: then one has waited for the other.
+        // A later commit may become visible earlier, unless both write the same rows and one had to
+        // wait for the other.
         let until = now + Duration::from_millis(delay);
         let present = Arc::make_mut(&mut self.present);
         for write in &logged.writes {
@@ -102,7 +106,7 @@ impl ServerState {
         self.invisible.push((until, logged));
     }
 
-    /// Columns that were added by all commits before a position.
+    /// Returns the added columns after all commits before `end`.
     pub(super) fn columns_at(&self, end: Lsn) -> Columns {
         let mut columns = Columns::new();
         let before = self.log.iter().filter(|logged| logged.commit < end);
@@ -112,7 +116,8 @@ impl ServerState {
         columns
     }
 
-    /// Fills in what only the server knows: the numbers of new columns, and what a row has in those that were added.
+    /// Fills in the values that the server assigns: the numbers of new columns, and each row's
+    /// values in added columns.
     fn complete(&mut self, writes: &mut [Write]) {
         for write in writes {
             if let Write::AddColumn { attnum, .. } = write {
@@ -135,7 +140,7 @@ impl ServerState {
         }
     }
 
-    /// Transactions that are committed and not seen yet.
+    /// Returns the committed transactions that are not yet visible.
     pub(super) fn unseen(&self) -> BTreeSet<u32> {
         self.invisible
             .iter()
@@ -143,7 +148,8 @@ impl ServerState {
             .collect()
     }
 
-    /// Makes visible what is to be seen by now, in the order of commits: transactions of the model write the same few rows.
+    /// Makes the commits that are due visible. It keeps commit order, because the model's
+    /// transactions write the same few rows.
     pub(super) fn see(&mut self, now: Duration) {
         while self
             .invisible

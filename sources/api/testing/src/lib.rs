@@ -1,7 +1,8 @@
-//! The conformance suite: what every [`Source`] must do, as a program that fails loudly.
+//! The conformance suite, which checks the contract of every [`Source`] and panics on a violation.
 //!
-//! An implementation brings a [`Fixture`] and calls [`run_all`] from a test of its own. Each check gets a fresh source, so that checks
-//! cannot lean on each other. A source without a capability is not asked for it.
+//! An implementation provides a [`Fixture`] and calls [`run_all`] from one of its own tests. Each
+//! check gets a fresh source, so checks are independent. Checks that need a capability that the
+//! source lacks are skipped.
 
 mod history;
 mod reads;
@@ -17,42 +18,43 @@ use holdfast_types::{
 };
 use std::sync::Arc;
 
-/// The application beside the source: what it does is what a backup must see.
+/// An application that uses the source. A backup must contain its writes.
 #[async_trait]
 pub trait Application: Send + Sync {
-    /// Makes a database.
+    /// Creates a database.
     async fn create_database(&self, name: &str);
 
-    /// Makes a table of rows with a key and a value.
+    /// Creates a key-value table.
     async fn create_table(&self, name: &TableName);
 
     /// Drops a table.
     async fn drop_table(&self, name: &TableName);
 
-    /// Commits one transaction (`None` deletes), and tells its position.
+    /// Commits one transaction and returns its position. A value of `None` deletes the row.
     async fn write(&self, writes: Vec<Write>) -> Position;
 
-    /// What the application itself sees of a table now, in key order; `None` if there is no such table.
+    /// Returns the rows that the application currently sees, in key order, or `None` if the table
+    /// does not exist.
     async fn rows(&self, name: &TableName) -> Option<Vec<(Bytes, Bytes)>>;
 
-    /// Discards as much history as holds allow, whatever its age.
+    /// Discards all history that no hold retains, regardless of age.
     async fn discard_history(&self);
 }
 
-/// A change of one row: table, key, new content or deletion.
+/// A change to one row: the table, the key, and the new value or `None` to delete.
 pub type Write = (TableName, Bytes, Option<Bytes>);
 
-/// Makes sources to check.
+/// Creates sources to check.
 #[async_trait]
 pub trait Fixture: Send {
-    /// An empty source, and the application that writes to it.
+    /// Returns an empty source and the application that writes to it.
     async fn fresh(&mut self) -> (Arc<dyn Source>, Arc<dyn Application>);
 }
 
 /// Runs every check.
 ///
 /// # Panics
-/// With the reason, if the source breaks its contract.
+/// Panics with the reason if the source breaks its contract.
 pub async fn run_all(fixture: &mut dyn Fixture) {
     history::describe_is_as_of(fixture).await;
     history::unknown_targets_are_named(fixture).await;
@@ -85,7 +87,7 @@ fn table(name: &str) -> TableName {
 }
 
 fn key(number: u32) -> Bytes {
-    // Keys with zeros and of different lengths, so that order and escaping are put to the test.
+    // Use keys with zero bytes and different lengths, to test ordering and escaping.
     let mut bytes = number.to_be_bytes().to_vec();
     bytes.truncate(if number.is_multiple_of(768) { 3 } else { 4 });
     bytes.insert(0, b'k');
@@ -173,7 +175,7 @@ async fn read(source: &dyn Source, relation: RelationId, window: Window) -> Vec<
         .expect("read")
 }
 
-/// Key and value of rows that are all `Put`s.
+/// Returns the keys and values of `rows`, which must all be `Put`s.
 fn contents(rows: &[Row]) -> Vec<(Bytes, Bytes)> {
     rows.iter()
         .map(|row| match &row.change {

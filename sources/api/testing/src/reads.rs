@@ -235,7 +235,7 @@ pub(super) async fn a_dropped_stream_stops(fixture: &mut dyn Fixture) {
         assert!(!batch.is_empty());
         drop(stream);
     }
-    // Whatever the dropped reads held is free again.
+    // The dropped reads must have released their resources.
     application.write(vec![put(&name, 1, "still there")]).await;
     assert_eq!(read(&*source, id, snapshot(at)).await.len(), 512);
 }

@@ -25,7 +25,7 @@ fn target_table(name: &str) -> TableName {
     }
 }
 
-/// A source with rows in one table: those rows, and the table as a backup describes it.
+/// Creates a source with rows in one table. Also returns the rows and the table's description.
 async fn with_rows(
     fixture: &mut dyn Fixture,
 ) -> (
@@ -105,7 +105,7 @@ pub(super) async fn loading_is_idempotent_and_in_any_order(fixture: &mut dyn Fix
     for span in spans.iter().rev() {
         source.load(job, &name, span.to_vec()).await.expect("load");
     }
-    // A worker that lost its answers does some of it again, in its own pieces.
+    // A worker that lost its responses repeats some rows, in different batches.
     for part in rows[100..300].chunks(7) {
         source.load(job, &name, part.to_vec()).await.expect("again");
     }
@@ -136,7 +136,7 @@ pub(super) async fn discard_leaves_nothing(fixture: &mut dyn Fixture) {
     source.publish(job).await.expect("nothing to publish");
     let at = now(&*source).await;
     assert_eq!(source.databases(at).await.expect("databases"), ["app"]);
-    // The names are free, and nothing of the old rows shines through.
+    // The names are free again, and none of the old rows reappear.
     application.create_database("restored").await;
     application.create_table(&name).await;
     assert_eq!(application.rows(&name).await, Some(vec![]));
@@ -164,7 +164,7 @@ pub(super) async fn name_conflicts_are_refused(fixture: &mut dyn Fixture) {
         .expect("a new table in a database that exists");
     let result = source.prepare_restore(other, &beside, true).await;
     assert_code(result, ErrorCode::AlreadyExists, "a name another job took");
-    // A refused restore has left nothing behind.
+    // A rejected restore must leave nothing behind.
     let both = [beside[0].clone(), restore_table(&described, &table("free"))];
     let result = source.prepare_restore(other, &both, true).await;
     assert_code(result, ErrorCode::AlreadyExists, "one name of two is taken");

@@ -1,12 +1,13 @@
-//! Databases as a backup lists them: relations without rows, so that those without tables are not lost.
+//! Lists databases as relations without rows, so that a backup includes databases that have no
+//! tables.
 
 use holdfast_types::{Hlc, Position, Relation, RelationId, TableName, Target};
 
 use super::{Catalogue, Visibility};
 
 impl Catalogue {
-    /// The databases of a target that exist at `upto`, and with `after` those that were dropped in `(after, upto]`; sorted by id. Databases
-    /// and tables take their ids from one sequence.
+    /// Returns the target's databases that exist at `upto`, sorted by id. With `after`, also
+    /// returns those dropped in `(after, upto]`. Databases and tables share one id sequence.
     pub(crate) fn describe_databases(
         &self,
         target: &Target,

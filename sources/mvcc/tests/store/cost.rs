@@ -1,4 +1,4 @@
-//! What a read costs, in bytes read from the disk: that does not depend on how busy the machine is.
+//! Measures the cost of reads in bytes read from disk, which does not depend on machine load.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -16,7 +16,8 @@ fn key(n: u32) -> Bytes {
     Bytes::copy_from_slice(&n.to_be_bytes())
 }
 
-/// Bytes read from the disk by planning and reading an incremental, by reading a full, and by garbage collection.
+/// Returns the bytes read from disk to plan and read an incremental, to read a full, and to collect
+/// garbage.
 async fn costs(rows: u32) -> [u64; 3] {
     let (env, clock, disk) = world();
     let options = StoreOptions {

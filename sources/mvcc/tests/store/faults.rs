@@ -1,4 +1,4 @@
-//! Full disks, damaged files, members that are gone, and messages that make no sense.
+//! Tests of full disks, damaged files, unreachable members and malformed messages.
 
 use crate::model::world;
 use bytes::Bytes;
@@ -151,7 +151,8 @@ async fn a_damaged_file_is_named_and_not_served() {
     assert_eq!(fault.expect_err("not a store").code, ErrorCode::Corrupted);
 }
 
-/// The last write before a loss of power was acknowledged. If it is damaged then, the state before it is whole, and must not be taken for all.
+/// If the last acknowledged write before a power failure is damaged, the previous state is still
+/// intact. The store must not silently fall back to it.
 #[tokio::test]
 async fn an_acknowledged_write_is_never_lost_without_a_word() {
     const FILE: &str = "m/member.redb";
@@ -288,7 +289,7 @@ async fn a_hot_key_and_many_runs_are_read_right() {
     let (env, ..) = world();
     let store = with_table(env, small()).await;
     let start = store.position(Hlc::ZERO).await.expect("position");
-    // More keys than a run of the change index takes, twice over, and one key with many versions.
+    // Use more than twice the keys of one index run, and one key with many versions.
     let keys = 9_000u32;
     let mut middle = start;
     for round in 0..3u8 {
@@ -420,7 +421,7 @@ async fn a_member_that_is_gone_is_unavailable_by_name() {
         fault.is_retryable() && fault.message.contains(&address),
         "{fault}"
     );
-    // It comes back, and the same client finds it.
+    // The member comes back, and the same client reconnects.
     let served = serve(&env, &address, store, PlaintextPolicy::allowed())
         .await
         .expect("serve again");

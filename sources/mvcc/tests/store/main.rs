@@ -1,4 +1,4 @@
-//! A store against a naive model, against faults, and against its cost.
+//! Tests of the store against a naive model, under faults, and for cost.
 
 mod cost;
 mod faults;

@@ -1,4 +1,5 @@
-//! What the property tests share: a world without real time or disk, and the naive model of a store.
+//! Shared code for the property tests: an environment without real time or disk, and a naive model
+//! of the store.
 
 use async_trait::async_trait;
 use holdfast_env::{BlockFile, Clock, Compute, Connection, Disk, Entropy, Env, Listener, Net};
@@ -9,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A wall clock that is set by hand, in either direction.
+/// A wall clock that tests move manually, in either direction.
 #[derive(Debug)]
 pub(crate) struct ManualClock(AtomicU64);
 
@@ -60,13 +61,14 @@ impl Net for Nothing {
 #[derive(Debug, Default)]
 struct Fuse {
     disk: MemoryDisk,
-    /// Writes and syncs until the power fails, and the seed of what is lost then.
+    /// The number of writes and syncs until the power fails, and the seed that selects the lost
+    /// data.
     left: Option<(u32, u64)>,
     /// Bytes read.
     read: u64,
 }
 
-/// A disk whose power fails after so many writes and syncs.
+/// A disk whose power fails after a set number of writes and syncs.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FusedDisk(Arc<Mutex<Fuse>>);
 
@@ -80,7 +82,7 @@ impl FusedDisk {
         self.fuse().left = Some((operations, seed));
     }
 
-    /// Cuts the power now, and gives it back.
+    /// Cuts the power and restores it immediately.
     pub(crate) fn crash(&self, seed: u64) {
         let mut fuse = self.fuse();
         fuse.disk = fuse.disk.crash(seed);
@@ -109,7 +111,7 @@ impl FusedDisk {
         if let Some((left, seed)) = fuse.left {
             fuse.left = left.checked_sub(1).map(|left| (left, seed));
             if left == 0 {
-                // The mount stays the old one, which no longer works, until the test gives the power back.
+                // Keep the old, dead mount until the test restores the power.
                 let _ = fuse.disk.crash(seed);
             }
         }
@@ -189,7 +191,7 @@ impl Disk for FusedDisk {
     }
 }
 
-/// A world in which nothing happens by itself.
+/// Creates an environment whose clock and disk the test controls.
 pub(crate) fn world() -> (Env, Arc<ManualClock>, FusedDisk) {
     let clock = Arc::new(ManualClock(AtomicU64::new(1_700_000_000_000_000)));
     let disk = FusedDisk::default();

@@ -1,4 +1,5 @@
-//! Random transactions, drops, holds, garbage collection, restores, clock jumps and power failures against a naive model.
+//! Random transactions, drops, holds, garbage collection, restores, clock jumps and power failures
+//! against a naive model.
 
 use crate::model::{FusedDisk, ManualClock, world};
 use bytes::Bytes;
@@ -19,7 +20,7 @@ const TABLES: usize = 3;
 #[derive(Debug, Clone)]
 enum Op {
     Write(Vec<(usize, u8, Option<u8>)>),
-    /// A transaction during which the power fails after so many disk operations.
+    /// A transaction during which the power fails, after this many disk operations.
     Torn(Vec<(usize, u8, Option<u8>)>, u32, u64),
     Create(usize),
     Drop(usize),
@@ -61,7 +62,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// A table as the model knows it.
+/// A table in the model.
 #[derive(Debug, Clone)]
 struct Table {
     created: Hlc,
@@ -80,7 +81,7 @@ struct World {
     marks: Vec<Hlc>,
     holds: BTreeMap<u64, Hlc>,
     threshold: Hlc,
-    /// The last position that anybody has seen.
+    /// The last position that the store has exposed.
     seen: Hlc,
     jobs: u64,
 }
@@ -93,7 +94,7 @@ fn name(table: usize) -> TableName {
 }
 
 fn key(number: u8) -> Bytes {
-    // With zeros and prefixes of each other.
+    // The keys contain zero bytes and are prefixes of each other.
     Bytes::from([&b"k\0\0"[..], &[0xff, 0, 1]].concat()[..=(number as usize % 6)].to_vec())
         .into_iter()
         .chain((number >= 6).then_some(number))
@@ -244,7 +245,7 @@ impl World {
         assert!(self.tables.insert(relation.id, fresh).is_none(), "a new id");
     }
 
-    /// The power fails during a transaction: all of it happened, or nothing.
+    /// Cuts the power during a transaction, which must apply completely or not at all.
     async fn torn(&mut self, writes: &[(usize, u8, Option<u8>)], operations: u32, seed: u64) {
         let mutations = self.mutations(writes);
         if mutations.is_empty() {
@@ -265,7 +266,7 @@ impl World {
             .expect("one of the tables");
         let id = self.live[index].expect("live");
         let now = self.store().position(Hlc::ZERO).await.expect("position");
-        // Garbage collection may have gone beyond the last position that anybody saw.
+        // The GC threshold may have passed the last exposed position.
         let window = Window {
             after: Some(Position::Hlc(self.seen.max(self.threshold))),
             upto: Position::Hlc(now),
@@ -334,7 +335,7 @@ impl World {
         stream.try_concat().await
     }
 
-    /// What the model says a window holds.
+    /// Returns the rows that the model expects in a window.
     fn expected(&self, table: &Table, after: Option<Hlc>, upto: Hlc, history: bool) -> Vec<Row> {
         let mut keys: Vec<&Bytes> = table.versions.iter().map(|(_, key, _)| key).collect();
         keys.sort();
@@ -384,7 +385,7 @@ impl World {
             Some(_) => at <= self.threshold,
         });
         if gone || table.created > upto {
-            // A dropped table may still be there until its rows have been collected.
+            // A dropped table may remain until its rows are garbage collected.
             assert!(found.is_err() || after.is_some());
             return;
         }
@@ -408,7 +409,7 @@ impl World {
         assert_eq!(pieces, expected, "the planned ranges of relation {id}");
     }
 
-    /// Compares everything that can be read with the model.
+    /// Compares all readable data with the model.
     async fn check(&mut self) {
         let now = self.store().position(Hlc::ZERO).await.expect("position");
         self.show(now);
@@ -484,7 +485,8 @@ fn the_power_fails_right_after_history_was_discarded() {
     for operations in 0..12 {
         live_through(&[
             Op::Create(0),
-            // A store starts after everything that it may have shown before, and so may the threshold.
+            // A reopened store starts after every position that it may have exposed, and so may the
+            // threshold.
             Op::Reopen,
             Op::Shift(5_000),
             Op::Collect(0),

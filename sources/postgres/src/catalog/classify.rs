@@ -1,8 +1,8 @@
-//! What is done with a relation's rows, from what the catalogs say of it.
+//! Decides how to back up a relation's rows, based on its catalog entries.
 
 use crate::layout::{Column, DefinitionReason, Handling, WholeReason};
 
-/// What decides on the handling.
+/// The properties that determine a relation's handling.
 pub(super) struct Traits<'a> {
     /// `pg_class.relkind`.
     pub(super) kind: u8,
@@ -10,23 +10,24 @@ pub(super) struct Traits<'a> {
     pub(super) persistence: u8,
     /// `pg_class.relreplident`.
     pub(super) identity: u8,
-    /// Its storage is the built-in heap.
+    /// Whether the relation uses the built-in heap storage.
     pub(super) is_heap: bool,
-    /// It belongs to an extension; and if so, whether as a configuration table.
+    /// `Some` if the relation belongs to an extension, with `true` for a configuration table.
     pub(super) extension: Option<bool>,
-    /// Its primary key, if it has one: whether it is checked at once, and its columns' numbers.
+    /// The primary key, if any: whether it is checked immediately, and its column numbers.
     pub(super) key: Option<(bool, &'a [i16])>,
-    /// Its stored columns.
+    /// The stored columns.
     pub(super) columns: &'a [Column],
-    /// Some of them come in changes in another form than in a copy.
+    /// Whether some columns have a different format in the change log than in a copy.
     pub(super) copy_only: bool,
-    /// The role is its owner, or as good as that.
+    /// Whether the role has the owner's privileges.
     pub(super) is_owner: bool,
-    /// The server is a standby.
+    /// Whether the server is a standby.
     pub(super) in_recovery: bool,
 }
 
-/// What is done with the rows; and the key's columns as indexes, empty if the relation is not keyed.
+/// Returns the relation's handling and the indexes of its key columns, which are empty unless it is
+/// keyed.
 pub(super) fn classify(traits: &Traits<'_>) -> (Handling, Vec<usize>) {
     let whole = |reason| (Handling::Whole(reason), Vec::new());
     let definition = |reason| (Handling::Definition(reason), Vec::new());
@@ -69,7 +70,8 @@ pub(super) fn classify(traits: &Traits<'_>) -> (Handling, Vec<usize>) {
             .position(|column| column.attnum == *number)
     };
     let Some(key) = numbers.iter().map(place).collect::<Option<Vec<_>>>() else {
-        // A generated column in the key (18 allows stored ones in constraints) is not in the change stream.
+        // The change log omits a generated key column. PostgreSQL 18 allows stored ones in
+        // constraints.
         return whole(WholeReason::ColumnForm);
     };
     let text_in_key = key

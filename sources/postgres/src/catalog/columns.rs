@@ -10,15 +10,15 @@ use crate::session::Session;
 /// The columns of one relation.
 #[derive(Default)]
 pub(super) struct Columns {
-    /// Those whose values are stored.
+    /// The columns whose values are stored.
     pub(super) stored: Vec<Column>,
-    /// Names of generated ones.
+    /// The names of the generated columns.
     pub(super) generated: Vec<String>,
-    /// Names of stored ones whose changes come in another form than their copy.
+    /// The names of the stored columns whose format in the change log differs from a copy.
     pub(super) copy_only: Vec<String>,
 }
 
-/// The columns of all ordinary tables (or of one relation), by relation.
+/// Reads the columns of all ordinary tables, or of `only`, grouped by relation.
 pub(super) async fn columns(
     session: &Session,
     types: &Types,

@@ -5,17 +5,17 @@ use holdfast_types::{ErrorCode, Fault};
 use crate::layout::Oid;
 use crate::session::Session;
 
-/// Databases that an error names.
+/// The maximum number of databases that an error lists.
 const MOST_NAMES: usize = 10;
 
-/// A database, as `pg_database` has it.
+/// A database, as listed in `pg_database`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Database {
-    /// Its identity on the server.
+    /// The database's OID.
     pub oid: Oid,
-    /// Its name.
+    /// The database's name.
     pub name: String,
-    /// Its encoding: `UTF8`.
+    /// The database's encoding, such as `UTF8`.
     pub encoding: String,
     /// Whether it accepts connections at all.
     pub allows_connections: bool,
@@ -25,12 +25,13 @@ pub struct Database {
     pub may_connect: bool,
     /// Whether the role may make a publication in it.
     pub may_create: bool,
-    /// Whether it belongs to whoever runs the server, and is not for its users.
+    /// Whether the database belongs to the hosting provider and is not for users.
     pub is_providers: bool,
 }
 
 impl Database {
-    /// Whether it holds data of users: it accepts connections, is no template, and no restore that is under way.
+    /// Whether the database holds user data: it accepts connections, and is neither a template nor
+    /// a restore in progress.
     #[must_use]
     pub fn is_ordinary(&self) -> bool {
         self.allows_connections
@@ -38,7 +39,7 @@ impl Database {
             && !self.name.starts_with(crate::restore::HIDDEN)
     }
 
-    /// A database that was asked for is not among those that the server has.
+    /// Builds the error for a requested database that the server does not have.
     pub(crate) fn missing(name: &str, present: &[Self]) -> Fault {
         let ordinary = present.iter().filter(|database| database.is_ordinary());
         let names: Vec<&str> = ordinary
@@ -50,16 +51,19 @@ impl Database {
     }
 }
 
-/// Databases of providers, which nobody may enter. Others are told by their owner.
+/// The providers' internal databases, which users cannot connect to. Others are recognised by their
+/// owner.
 const PROVIDERS: &str = "'rdsadmin', 'cloudsqladmin', 'alloydbadmin', 'alloydbmetadata', 'azure_maintenance', 'azure_sys', '_dodb', '_aiven'";
 
-/// What PostgreSQL puts into `datconnlimit` of a database whose `DROP` was interrupted: nobody can connect to it any more.
+/// Matches a database whose `DROP` was interrupted. PostgreSQL marks it in `datconnlimit`, and it
+/// accepts no connections.
 const IS_DROPPED: &str = "d.datconnlimit = -2";
 
-/// Databases that an interrupted `DROP DATABASE` left, by name. They are none any more, and [`databases`] does not have them.
+/// Returns the sorted names of the databases left by an interrupted `DROP DATABASE`. They are
+/// unusable, and [`databases`] omits them.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn half_dropped(session: &Session) -> Result<Vec<String>, Fault> {
     let sql = format!(
         "SELECT d.datname::text FROM pg_catalog.pg_database d WHERE {IS_DROPPED} ORDER BY 1"
@@ -68,10 +72,10 @@ pub async fn half_dropped(session: &Session) -> Result<Vec<String>, Fault> {
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
-/// All databases of the server, by name.
+/// Returns all databases of the server, sorted by name.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn databases(session: &Session) -> Result<Vec<Database>, Fault> {
     let sql = format!(
             "SELECT d.oid, d.datname::text, pg_catalog.pg_encoding_to_char(d.encoding)::text, d.datallowconn, d.datistemplate,

@@ -1,4 +1,4 @@
-//! Which tables are partitions of which.
+//! Maps partitions to their parent tables.
 
 use holdfast_types::Fault;
 
@@ -6,10 +6,10 @@ use crate::layout::Oid;
 use crate::session::Session;
 use crate::text_row::ask;
 
-/// Each partition of the database, and the partitioned table that it is attached to.
+/// Returns each partition in the database with the partitioned table that it is attached to.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn partitions(session: &Session) -> Result<Vec<(Oid, Oid)>, Fault> {
     let sql = "SELECT i.inhrelid, i.inhparent FROM pg_catalog.pg_inherits AS i \
          JOIN pg_catalog.pg_class AS c ON c.oid = i.inhrelid WHERE c.relispartition AND c.relkind IN ('r', 'p', 'f') ORDER BY 1";

@@ -9,47 +9,50 @@ use super::types::Types;
 use crate::layout::{FileNode, Handling, Layout, Oid};
 use crate::session::Session;
 
-/// What the role may do with a relation.
+/// The role's privileges on a relation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Access {
-    /// It may read it.
+    /// The role may read the relation.
     pub select: bool,
-    /// It is the owner or a member of the owner, or a superuser: it may publish it.
+    /// The role is the owner, a member of the owner or a superuser, so it may publish the relation.
     pub owner: bool,
-    /// It may use the schema.
+    /// The role may use the schema.
     pub schema: bool,
-    /// Policies apply to it: it would not see all rows.
+    /// Row-level security applies to the role, so it would not see all rows.
     pub row_security: bool,
 }
 
-/// A relation, and what a plan needs to know of it.
+/// The facts about a relation that planning needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RelationFacts {
-    /// Its layout and handling.
+    /// The layout and handling.
     pub layout: Layout,
-    /// Its owner.
+    /// The owner's name.
     pub owner: String,
-    /// What the role may do.
+    /// The role's privileges.
     pub access: Access,
-    /// The table that it is a partition of.
+    /// The parent table, if this is a partition.
     pub partition_of: Option<Oid>,
-    /// Whether tables inherit from it (they are relations of their own).
+    /// Whether tables inherit from this one. They are separate relations.
     pub has_children: bool,
-    /// Names of columns of which only a copy is of use: see [`crate::layout::WholeReason::ColumnForm`].
+    /// The names of the columns that can only be backed up by a copy. See
+    /// [`crate::layout::WholeReason::ColumnForm`].
     pub copy_only: Vec<String>,
-    /// Names of columns of type `oid`: numbers that may refer to catalog rows.
+    /// The names of the columns of type `oid`, whose values may refer to catalog rows.
     pub oid_columns: Vec<String>,
-    /// Bytes of its heap now.
+    /// The current size of the heap, in bytes.
     pub heap_bytes: u64,
-    /// Bytes of its heap and of values stored out of line now.
+    /// The current size of the heap and the TOAST table, in bytes.
     pub total_bytes: u64,
 }
 
-/// The functions look past the snapshot and give nothing for what is gone by now.
+/// Lists the relations. The functions in this query bypass the snapshot and return null for dropped
+/// objects. A null privilege therefore counts as granted.
 ///
-/// Asking for a size waits for whoever has the relation locked, so that one long `ALTER` would hold everything up: the size of such a relation is what the
-/// last `VACUUM` saw. (Plans need no more: their last range is open.) A configuration table of an extension has its condition. Rights on what was dropped
-/// since are null: nobody lacks them.
+/// A size function waits for locks, so one long `ALTER` would block the whole query. For a locked
+/// relation, the query uses the size from the last `VACUUM`. That suffices for a plan, whose last
+/// range is open-ended. For an extension's configuration table, the query also returns its filter
+/// condition.
 const RELATIONS: &str = "
 WITH locked AS MATERIALIZED (
     SELECT l.relation FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.database
@@ -89,24 +92,24 @@ WHERE c.relkind IN ('r', 'p', 'f', 'm') AND c.relpersistence <> 't'
   AND ($1::oid IS NULL OR c.oid = $1)
 ORDER BY c.oid";
 
-/// All relations that can hold rows, by object id: tables, partitioned and foreign tables, materialized views. Not those of the system, nor
-/// temporary ones.
+/// Returns all relations that can hold rows, sorted by OID: tables, partitioned tables, foreign
+/// tables and materialised views. System and temporary relations are excluded.
 ///
-/// Call it inside a repeatable-read transaction: it is several queries.
+/// Call this in a repeatable-read transaction, because it runs several queries.
 ///
 /// # Errors
-/// What the server says.
+/// A query fails.
 pub async fn read(session: &Session) -> Result<Vec<RelationFacts>, Fault> {
     select(session, None, false).await
 }
 
-/// As [`read`], but a table with a primary key has the size that the last `VACUUM` saw. This is
-/// several times faster: for a current size the server opens the table.
+/// Like [`read`], but uses the size from the last `VACUUM` for tables with a primary key. This is
+/// several times faster, because the server must open a table to get its current size.
 pub(crate) async fn read_estimated(session: &Session) -> Result<Vec<RelationFacts>, Fault> {
     select(session, None, true).await
 }
 
-/// One relation; `None` if it is gone.
+/// Reads one relation. Returns `None` if it no longer exists.
 ///
 /// # Errors
 /// As [`read`].
@@ -132,7 +135,7 @@ async fn select(
         .collect()
 }
 
-/// The type of `oid` itself.
+/// The OID of the type `oid`.
 const OID_TYPE: Oid = Oid(26);
 
 fn facts(row: &Row, columns: Columns, in_recovery: bool) -> Result<RelationFacts, Fault> {

@@ -1,4 +1,4 @@
-//! Which types have a binary form that means the same everywhere.
+//! Determines which types have a portable binary format.
 
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
@@ -6,27 +6,28 @@ use std::collections::BTreeMap;
 use crate::layout::Oid;
 use crate::session::Session;
 
-/// The facts about one type, without those of its parts.
+/// The properties of one type, excluding those of its components.
 struct TypeNode {
-    /// It has a send function.
+    /// Whether the type has a send function.
     sends: bool,
-    /// Its binary form is the number of a catalog row.
+    /// Whether its binary format is the OID of a catalog row.
     names_object: bool,
-    /// Its text form has names of roles, which change and leave the rows as they are.
+    /// Whether its text format contains role names, which can change without a change to the rows.
     names_role: bool,
-    /// What it is made of: a domain's base, an array's elements, a composite's columns, a range's bounds.
+    /// Its component types: a domain's base, an array's elements, a composite's columns or a
+    /// range's bounds.
     parts: Vec<u32>,
 }
 
-/// In which form values of a type are copied, and in which they come in changes.
+/// The format of a type's values in a copy and in the change log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ValueFormat {
     /// Binary in both.
     Binary,
-    /// Text in both: there is no send function.
+    /// Text in both, because the type has no send function.
     Text,
-    /// Copied as text, but changes come in binary, or decoding them fails, or an older text does not stand for the value any more: only a
-    /// copy under F is of use.
+    /// Copied as text, and only valid from a copy under the final snapshot. Either its changes
+    /// arrive in binary, or decoding them fails, or older text no longer represents the value.
     CopyOnly,
 }
 
@@ -35,11 +36,12 @@ pub(super) struct Types {
     nodes: BTreeMap<u32, TypeNode>,
 }
 
-/// Types nest at most this deep; deeper ones are copied as text. PostgreSQL itself has no cycles among them.
+/// The maximum nesting depth of types. Deeper ones are copied as text. PostgreSQL does not allow
+/// cycles among types.
 const DEEPEST: usize = 64;
 
-/// Follows only the types that columns use: every table has a composite and an array type of its
-/// own, and listing the parts of those would cost more than all the rest.
+/// Lists only the types that columns use. Every table has its own composite and array type, and
+/// expanding those would dominate the cost.
 const USED: &str = "
 WITH RECURSIVE used(oid, whole) AS (
     SELECT DISTINCT a.atttypid, 0::oid FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
@@ -69,7 +71,7 @@ LEFT JOIN (SELECT whole, array_agg(oid) AS parts FROM used GROUP BY whole) p ON 
 WHERE t.oid IN (SELECT oid FROM used)";
 
 impl Types {
-    /// The types of all columns of ordinary tables, or of one relation.
+    /// Reads the column types of all ordinary tables, or of `only`.
     pub(super) async fn read(session: &Session, only: Option<Oid>) -> Result<Self, Fault> {
         let rows = session.query(USED, &[&only.map(|oid| oid.0)]).await?;
         let nodes = rows.iter().map(|row| {
@@ -86,7 +88,7 @@ impl Types {
         })
     }
 
-    /// The form of a column's type.
+    /// Returns the value format of a column's type.
     pub(super) fn form(&self, oid: Oid) -> ValueFormat {
         let own = self.nodes.get(&oid.0).is_some_and(|node| node.sends);
         match (own, self.is_portable(oid.0, DEEPEST)) {
@@ -96,7 +98,7 @@ impl Types {
         }
     }
 
-    /// Whether the type, or anything that it is made of, is written with names of roles.
+    /// Whether the text format of the type, or of any component, contains role names.
     fn names_role(&self, oid: u32, deepest: usize) -> bool {
         self.nodes.get(&oid).is_some_and(|node| {
             node.names_role
@@ -105,7 +107,8 @@ impl Types {
         })
     }
 
-    /// Whether the type and all that it is made of have a binary form, and none is the number of a catalog row.
+    /// Whether the type and all its components have a binary format that is not the OID of a
+    /// catalog row.
     fn is_portable(&self, oid: u32, deepest: usize) -> bool {
         let Some(node) = self.nodes.get(&oid) else {
             return false;

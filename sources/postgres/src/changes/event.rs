@@ -1,4 +1,4 @@
-//! What the change stream says.
+//! The events of the change log.
 
 use holdfast_types::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -7,78 +7,80 @@ use crate::key::Key;
 use crate::layout::{Lsn, Oid};
 use crate::tuple::Tuple;
 
-/// When a change happened: the total order of a member's history.
+/// The position of a change in the total order of a member's history.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct ChangePosition {
-    /// Where the transaction's commit record is. Neither transaction ids nor commit times are in this order.
+    /// The LSN of the transaction's commit record. Neither transaction ids nor commit times follow
+    /// this order.
     pub commit: Lsn,
-    /// Counts the changes of the transaction.
+    /// The change's index within its transaction.
     pub ordinal: u64,
 }
 
 impl ChangePosition {
-    /// Before everything that was committed at `commit` or later.
+    /// Returns the position before all changes committed at or after `commit`.
     #[must_use]
     pub const fn start_of(commit: Lsn) -> Self {
         Self { commit, ordinal: 0 }
     }
 }
 
-/// A transaction of the change stream.
+/// A transaction in the change log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Transaction {
-    /// Where its commit record is.
+    /// The LSN of the commit record.
     pub commit: Lsn,
-    /// When it was committed, by the server's clock. Not always later than the one before.
+    /// The commit time by the server's clock. It is not always later than the previous commit's.
     pub time: Timestamp,
-    /// 32 bits of the top-level transaction's id.
+    /// The low 32 bits of the top-level transaction's id.
     pub xid: u32,
 }
 
-/// What happened to one row.
+/// A change to one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowChange {
-    /// In which relation.
+    /// The row's relation.
     pub relation: Oid,
-    /// When.
+    /// The position of the change.
     pub position: ChangePosition,
-    /// The row's key afterwards; for a deletion, the key that is gone.
+    /// The row's new key, or the deleted key.
     pub key: Key,
-    /// The key that it had before, if an update changed it.
+    /// The previous key, if an update changed it.
     pub old_key: Option<Key>,
-    /// The row afterwards, perhaps with values left unchanged; `None` for a deletion.
+    /// The new row, which may omit unchanged values. `None` for a deletion.
     pub new: Option<Tuple>,
 }
 
-/// Relations were emptied.
+/// A truncation of one or more relations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Truncation {
-    /// Which ones, as far as they are in the backup.
+    /// The truncated relations that are in the backup.
     pub relations: Vec<Oid>,
-    /// When.
+    /// The position of the truncation.
     pub position: ChangePosition,
-    /// 32 bits of the id of the transaction that did it.
+    /// The low 32 bits of the truncating transaction's id.
     pub xid: u32,
-    /// Whether their sequences began anew.
+    /// Whether the relations' sequences were restarted.
     pub restart_identity: bool,
 }
 
-/// What the change stream says next.
+/// One event of the change log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A transaction begins.
     Begin(Transaction),
     /// A row was changed.
     Row(RowChange),
-    /// Relations were emptied.
+    /// Relations were truncated.
     Truncate(Truncation),
-    /// From here on a relation has another form, key or replica identity than planned. Its changes are left out: it must be read anew.
+    /// From here on, a relation's columns, key or replica identity differ from the plan. Its
+    /// changes are omitted, so it must be copied in full.
     Reshaped {
-        /// Which relation.
+        /// The affected relation.
         relation: Oid,
-        /// Before which change this was noticed.
+        /// The position of the change before which this was detected.
         position: ChangePosition,
     },
     /// A transaction ended.
@@ -86,7 +88,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// Bytes of keys and values in it.
+    /// Returns the size of the event's keys and values, in bytes.
     #[must_use]
     pub fn logical_len(&self) -> usize {
         let Self::Row(change) = self else {

@@ -1,4 +1,4 @@
-//! Reads a window of the change stream.
+//! Reads a window of the change log.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::ops::Range;
@@ -14,37 +14,41 @@ use crate::pgoutput::decode;
 use crate::session::Session;
 use crate::tuple::Field;
 
-/// Bytes of write-ahead log that one reading takes. Each reading decodes again from the slot's restart position, and the server keeps its whole result
-/// in temporary files: smaller chunks cost the server time, larger ones its disk.
+/// The amount of WAL that one read covers, in bytes. Each read decodes again from the slot's
+/// restart position, and the server keeps its whole result in temporary files. Smaller chunks cost
+/// the server time, and larger ones disk space.
 pub const CHUNK: u64 = 512 << 20;
 
-/// How long is waited for the end of a window to be flushed; PostgreSQL's own bound is three times `wal_writer_delay`.
+/// The maximum wait for the end of a window to be flushed. PostgreSQL's own bound is three times
+/// `wal_writer_delay`.
 pub const FLUSH_DEADLINE: Duration = Duration::from_secs(60);
 
-/// How long somebody else who reads the slot is waited for.
+/// The maximum wait for another session to release the slot.
 const FREE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The pause between two looks at the flushed position.
+/// The interval between two polls of the flushed position.
 const FLUSH_POLL: Duration = Duration::from_millis(20);
 
-/// How long the server may decode before it sends the first change. It decodes all of a chunk, and from the slot's restart position on, which may be as much again.
+/// The time that the server may spend decoding before it sends the first change. It decodes a whole
+/// chunk, starting at the slot's restart position, which may double the work.
 const DECODE_DEADLINE: Duration = Duration::from_secs(3600);
 
-/// Columns of the statement: position, transaction id, message.
+/// The number of columns in the result: position, transaction id and message.
 const COLUMNS: usize = 3;
 
-/// Which changes are read.
+/// Selects the changes to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WindowRequest {
     /// The slot.
     pub slot: String,
-    /// The publications, which must be as old as the window.
+    /// The publications, which must have existed since the start of the window.
     pub publications: Vec<String>,
-    /// Where commit records lie: from here, inclusive, to there, exclusive.
+    /// The half-open range of commit LSNs.
     pub window: Range<Lsn>,
 }
 
-/// Cuts a window into readings of at most [`CHUNK`] bytes of log. To read chunk after chunk is only worth it where the slot is advanced in between.
+/// Splits a window into chunks of at most [`CHUNK`] bytes of WAL. Reading in chunks only pays off
+/// if the slot advances between them.
 #[must_use]
 pub fn chunks(window: &Range<Lsn>) -> Vec<Range<Lsn>> {
     let mut chunks = Vec::new();
@@ -57,7 +61,7 @@ pub fn chunks(window: &Range<Lsn>) -> Vec<Range<Lsn>> {
     chunks
 }
 
-/// The statement that reads a window.
+/// Builds the statement that reads a window.
 #[must_use]
 pub fn peek_statement(request: &WindowRequest) -> String {
     let publications = identifier_list(request.publications.iter().map(String::as_str));
@@ -70,19 +74,22 @@ pub fn peek_statement(request: &WindowRequest) -> String {
     )
 }
 
-/// Waits until the server has flushed its log up to `position`. A commit that nobody waits for (`synchronous_commit = off`) is visible before that:
-/// only what is flushed is decoded, and only what is flushed is still there after a crash. The session must be outside a transaction: on a quiet server
-/// one without content asks for a flush that would not come for seconds.
+/// Waits until the server has flushed its WAL up to `position`. With `synchronous_commit = off`, a
+/// commit is visible before that, but only flushed WAL is decoded and survives a crash.
+///
+/// The session must be outside a transaction. This function commits an empty one to trigger a
+/// flush, which could take seconds on an idle server.
 ///
 /// # Errors
-/// What the server says; [`ErrorCode::DeadlineExceeded`] after [`FLUSH_DEADLINE`].
+/// A query fails, or [`ErrorCode::DeadlineExceeded`] after [`FLUSH_DEADLINE`].
 pub async fn wait_until_flushed(session: &Session, position: Lsn) -> Result<(), Fault> {
     let waited = tokio::time::timeout(FLUSH_DEADLINE, async {
         let mut is_asked = session.info().in_recovery;
         while flushed(session).await? < position {
             tokio::time::sleep(FLUSH_POLL).await;
             if !is_asked {
-                // Its commit record wakes the server's writer of the log, which does not care for records that no commit follows.
+                // The commit record wakes the WAL writer, which ignores records that no commit
+                // follows.
                 session
                     .query("SELECT pg_catalog.pg_current_xact_id()", &[])
                     .await?;
@@ -99,8 +106,9 @@ pub async fn wait_until_flushed(session: &Session, position: Lsn) -> Result<(), 
     })
 }
 
-/// Waits until nobody reads a slot. A session that was closed while it read lets go of the slot a moment later; who keeps it longer is named by the error that
-/// follows.
+/// Waits until no session reads the slot. A session that was closed during a read releases the slot
+/// a moment later. If the wait times out, the following read fails with an error that names the
+/// holder.
 async fn wait_until_free(session: &Session, slot: &str) -> Result<(), Fault> {
     const READ: &str = "SELECT count(*) > 0 FROM pg_catalog.pg_replication_slots WHERE slot_name::pg_catalog.text = $1 AND active";
     let waited = tokio::time::timeout(FREE_DEADLINE, async {
@@ -123,7 +131,7 @@ async fn flushed(session: &Session) -> Result<Lsn, Fault> {
     parse_lsn(row.get(0))
 }
 
-/// The events of a window, as they arrive. Memory: one message.
+/// A stream of a window's events. It holds one message in memory.
 #[derive(Debug)]
 pub struct ChangeStream {
     rows: CopyRows,
@@ -131,10 +139,11 @@ pub struct ChangeStream {
 }
 
 impl ChangeStream {
-    /// Begins to read a window, in a session for data that must outlive the stream. The slot is not moved. The end of the window must be flushed ([`wait_until_flushed`]).
+    /// Starts reading a window without advancing the slot. `session` must be a data session and
+    /// outlive the stream. The end of the window must be flushed ([`wait_until_flushed`]).
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub async fn open(
         session: &Session,
         request: &WindowRequest,
@@ -151,12 +160,12 @@ impl ChangeStream {
         })
     }
 
-    /// The next event; `None` at the end of the window. What was given before an error is right, but not all: read the window again.
-    /// Cancel-safe.
+    /// Returns the next event, or `None` at the end of the window. After an error, the events so
+    /// far are correct but incomplete, so read the window again. Cancel-safe.
     ///
     /// # Errors
-    /// What the server says; [`ErrorCode::Unavailable`] if the connection was cut; [`ErrorCode::Corrupted`] if the stream cannot be
-    /// understood.
+    /// A server error, [`ErrorCode::Unavailable`] if the connection is lost, or
+    /// [`ErrorCode::Corrupted`] if the stream is malformed.
     pub async fn next(&mut self) -> Result<Option<Event>, Fault> {
         while let Some(row) = self.rows.next().await? {
             let Some(Field::Value(data)) = row.fields().nth(COLUMNS - 1) else {

@@ -1,4 +1,4 @@
-//! Messages of the change stream to events in terms of planned layouts.
+//! Translates change log messages into events for the planned layouts.
 
 use holdfast_types::{ErrorCode, Fault, Timestamp};
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use crate::layout::{Layout, Lsn, Oid};
 use crate::pgoutput::{Cell, Message, OldRow, Relation};
 use crate::tuple::{Field, Tuple};
 
-/// 2000-01-01 in microseconds since 1970-01-01: where PostgreSQL's clock begins.
+/// PostgreSQL's epoch, 2000-01-01, in microseconds since 1970-01-01.
 const POSTGRES_EPOCH: i64 = 946_684_800_000_000;
 
-/// Whether changes of a relation can be understood by its planned layout.
+/// Whether a relation's changes match its planned layout.
 #[derive(Debug)]
 enum LayoutMatch {
     Planned(Arc<Layout>),
@@ -21,7 +21,7 @@ enum LayoutMatch {
     Unplanned,
 }
 
-/// The transaction that the stream is in.
+/// The stream's current transaction.
 #[derive(Debug)]
 struct OpenTransaction {
     transaction: Transaction,
@@ -30,7 +30,8 @@ struct OpenTransaction {
     is_wanted: bool,
 }
 
-/// Turns messages into events: those of transactions with a commit record in a half-open window, in terms of planned layouts.
+/// Translates messages into events for the planned layouts. Only transactions that commit in a
+/// half-open window are included.
 #[derive(Debug)]
 pub struct Translator {
     window: std::ops::Range<Lsn>,
@@ -41,7 +42,8 @@ pub struct Translator {
 }
 
 impl Translator {
-    /// For transactions whose commit record lies in `window`, and relations with these layouts; what else is published is left out.
+    /// Creates a translator for the transactions that commit in `window`. Published relations that
+    /// are not in `layouts` are ignored.
     #[must_use]
     pub fn new(
         window: std::ops::Range<Lsn>,
@@ -56,10 +58,10 @@ impl Translator {
         }
     }
 
-    /// Takes a message; gives an event if it makes one.
+    /// Translates a message, and returns its event if it has one.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if the message cannot follow what came before.
+    /// [`ErrorCode::Corrupted`] if the message is out of order.
     pub fn translate(&mut self, message: Message) -> Result<Option<Event>, Fault> {
         match message {
             Message::Begin { commit, time, xid } => self.begin(commit, time, xid),
@@ -124,7 +126,8 @@ impl Translator {
         let is_reshaped = matches!(shape, LayoutMatch::Reshaped);
         self.shapes.insert(relation.oid, shape);
         let open = self.open.as_ref()?;
-        // Said for a transaction outside of the window, too: the message is sent once, and a reading too many does no harm.
+        // Report this even for a transaction outside the window. The message is sent only once, and
+        // an unnecessary full copy is harmless.
         is_reshaped.then_some(Event::Reshaped {
             relation: relation.oid,
             position: ChangePosition {
@@ -134,7 +137,7 @@ impl Translator {
         })
     }
 
-    /// The position of the change that comes now, and whether it is in the window.
+    /// Returns the next change's position, its transaction, and whether it is in the window.
     fn advance(&mut self) -> Result<(ChangePosition, Transaction, bool), Fault> {
         let open = self
             .open
@@ -208,7 +211,7 @@ impl Translator {
     }
 }
 
-/// Whether changes of the relation have the planned columns and name the planned key.
+/// Whether the relation's changes have the planned columns and key.
 fn fits(layout: &Layout, relation: &Relation) -> bool {
     let is_key = |index: usize| match relation.identity {
         b'f' => true,
@@ -225,14 +228,15 @@ fn fits(layout: &Layout, relation: &Relation) -> bool {
             .all(|(index, (planned, column))| {
                 planned.type_oid == column.type_oid
                     && planned.typmod == column.typmod
-                    // Names that are not ASCII come in the encoding of the database.
+                    // Non-ASCII names arrive in the database's encoding.
                 && (planned.name.as_bytes() == column.name || !planned.name.is_ascii())
                     && is_key(index) == column.is_key
             })
 }
 
-/// A row in the form that it is kept in. What the new row left unchanged is taken from the old one where that has it. A value in another form
-/// than planned (a `regclass` comes as a number) counts as unchanged: it will be read again.
+/// Converts a row to its stored form. Unchanged values are taken from the old row, if it has them.
+/// A value in an unplanned format, such as a `regclass` sent as a number, is marked as unchanged so
+/// that it is reread.
 fn tuple(layout: &Layout, cells: &[Cell], old: Option<&OldRow>) -> Result<Tuple, Fault> {
     if cells.len() != layout.columns.len() {
         return Err(disorder("a row has another number of columns"));
@@ -370,7 +374,8 @@ mod tests {
         Ok(events)
     }
 
-    /// The only row change of some messages in a transaction in the window.
+    /// Translates `messages` in one transaction inside the window, and returns the single row
+    /// change.
     fn change(messages: Vec<Message>) -> RowChange {
         let mut all = vec![begin(10), as_planned()];
         all.extend(messages);
@@ -426,7 +431,7 @@ mod tests {
             .new
             .expect("a row");
         assert!(row.is_whole());
-        // A key that is stored out of line is logged as the old key, and unchanged in the new row.
+        // A TOASTed key is logged as the old key, and as unchanged in the new row.
         let old = OldRow::Key(vec![cell("long"), Cell::Null, Cell::Null]);
         let new = [Cell::Unchanged, Cell::Unchanged, Cell::Null];
         let kept = change(vec![update(Some(old), new)]);

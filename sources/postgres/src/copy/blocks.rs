@@ -1,4 +1,4 @@
-//! Takes the header and the trailer off a binary copy that comes in blocks of whole rows.
+//! Strips the header and trailer from a binary copy that arrives in blocks of whole rows.
 
 use bytes::{Buf, Bytes};
 use holdfast_types::Fault;
@@ -6,12 +6,13 @@ use holdfast_types::Fault;
 use super::TRAILER;
 use super::reader::{header_length, malformed, stopped};
 
-/// Bytes of the trailer.
+/// The length of the trailer, in bytes.
 const TRAILER_LENGTH: usize = TRAILER.to_be_bytes().len();
 
-/// The rows of a binary copy whose blocks are whole messages of the server ([`crate::session::Session::copy_out_blocks`]), each of which is a row. They are
-/// not looked at: whoever stores them, or adds them up, sees whether they are what they should be. Memory: one block, since the last one ends with
-/// the trailer, and only the end tells which it is.
+/// Extracts the rows from a binary copy whose blocks consist of whole server messages
+/// ([`crate::session::Session::copy_out_blocks`]), each one row. The rows are not validated here,
+/// but by the code that stores or checksums them. One block is buffered, because the last one
+/// contains the trailer and is only identified when the copy ends.
 #[derive(Debug, Default)]
 pub struct CopyBlocks {
     has_begun: bool,
@@ -19,10 +20,10 @@ pub struct CopyBlocks {
 }
 
 impl CopyBlocks {
-    /// Adds a block, and gives the rows of the one before, if it had any.
+    /// Adds a block, and returns the rows of the previous one, if any.
     ///
     /// # Errors
-    /// [`holdfast_types::ErrorCode::Corrupted`] if the first one does not begin as a binary copy.
+    /// [`holdfast_types::ErrorCode::Corrupted`] if the first block has no valid header.
     pub fn feed(&mut self, mut block: Bytes) -> Result<Option<Bytes>, Fault> {
         if !self.has_begun && !block.is_empty() {
             let length = header_length(&block)?;
@@ -32,15 +33,16 @@ impl CopyBlocks {
         if block.is_empty() {
             return Ok(None);
         }
-        // A trailer that comes alone leaves the rows before it as they are.
+        // If the trailer arrives alone, the previous block is returned unchanged.
         let before = std::mem::replace(&mut self.last, block);
         Ok((!before.is_empty()).then_some(before))
     }
 
-    /// The rows of the last block, if it had any.
+    /// Returns the rows of the last block, if any.
     ///
     /// # Errors
-    /// [`holdfast_types::ErrorCode::Unavailable`] if the copy has not ended: the connection was cut.
+    /// [`holdfast_types::ErrorCode::Unavailable`] if the trailer is missing because the connection
+    /// was lost.
     pub fn finish(mut self) -> Result<Option<Bytes>, Fault> {
         let Some(rows) = self.last.len().checked_sub(TRAILER_LENGTH) else {
             return Err(stopped());
@@ -61,7 +63,8 @@ mod tests {
     use holdfast_types::ErrorCode;
     use proptest::prelude::*;
 
-    /// A server's blocks of a copy: the header comes with the first row, and the trailer by itself or with the last.
+    /// Splits a copy into blocks as a server does. The header comes with the first row, and the
+    /// trailer alone or with the last row.
     fn blocks(bytes: &Bytes, ends: &[usize]) -> Vec<Bytes> {
         let mut start = 0;
         let ends = ends.iter().copied().chain([bytes.len()]);
@@ -102,7 +105,8 @@ mod tests {
             let bytes = written(&rows);
             let cut = bytes.slice(..bytes.len() - TRAILER_LENGTH);
             let fault = match read(&[cut]) {
-                // The null at the end of a row reads as a trailer; the row is then cut in two, as whoever takes it sees.
+                // A null at the end of a row looks like a trailer. The row is then truncated, which
+                // its consumer detects.
                 Ok(read) => {
                     prop_assert!(rows_of(&read, 2).any(|row| row.is_err()));
                     return Ok(());

@@ -1,4 +1,4 @@
-//! Takes the bytes of a binary copy apart into rows.
+//! Splits the bytes of a binary copy into rows.
 
 use bytes::{Buf, Bytes, BytesMut};
 use holdfast_types::{ErrorCode, Fault};
@@ -6,10 +6,10 @@ use holdfast_types::{ErrorCode, Fault};
 use super::{SIGNATURE, TRAILER};
 use crate::tuple::Tuple;
 
-/// The longest row that is read, in bytes. PostgreSQL sends a row as one message, of at most 1 GiB.
+/// The maximum row length, in bytes. PostgreSQL sends a row as one message of at most 1 GiB.
 pub const MAX_ROW: usize = 1 << 30;
 
-/// The longest header extension that is read over, in bytes. There is none today.
+/// The maximum length of a header extension to skip, in bytes. Current servers send none.
 const MAX_EXTENSION: usize = 1 << 16;
 
 /// The part of a `COPY` stream that comes next.
@@ -20,23 +20,24 @@ enum CopyPhase {
     Ended,
 }
 
-/// Takes a binary copy apart into rows, wherever its bytes were cut. It holds what was fed and not yet taken. A row that came in one piece, as servers
-/// send them, is not copied; it keeps that piece in memory for as long as it lives.
+/// Splits a binary copy into rows, regardless of chunk boundaries. It buffers the bytes that were
+/// fed but not yet returned. A row that arrives in one chunk, as servers send it, is not copied,
+/// and keeps that chunk in memory while it lives.
 #[derive(Debug)]
 pub struct CopyReader {
     columns: usize,
     state: CopyPhase,
-    /// What comes next, if nothing is in `partial`.
+    /// The next bytes, if `partial` is empty.
     chunk: Bytes,
-    /// A row (or the header) that is not wholly there.
+    /// An incomplete row or header.
     partial: BytesMut,
-    /// How far the row at the front was looked through, and how many of its columns: a long row that arrives in many pieces is not looked
-    /// through from its start each time.
+    /// The bytes and columns already scanned in the front row. This avoids rescanning a long row
+    /// that arrives in many chunks.
     seen: (usize, usize),
 }
 
 impl CopyReader {
-    /// A reader of rows of so many columns.
+    /// Creates a reader for rows with `columns` columns.
     #[must_use]
     pub fn new(columns: usize) -> Self {
         Self {
@@ -48,7 +49,8 @@ impl CopyReader {
         }
     }
 
-    /// Adds bytes. Take all rows out by [`Self::next_row`] before the next call, or they are copied.
+    /// Adds bytes. Drain the rows with [`Self::next_row`] before the next call, to avoid copying
+    /// them.
     pub fn feed(&mut self, bytes: Bytes) {
         if self.partial.is_empty() && self.chunk.is_empty() {
             self.chunk = bytes;
@@ -58,11 +60,11 @@ impl CopyReader {
         }
     }
 
-    /// The next row; `None` if it needs more bytes, or the copy has ended.
+    /// Returns the next row, or `None` if more bytes are needed or the copy has ended.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if the bytes are no binary copy of so many columns; [`ErrorCode::Unsupported`] if a row is longer than
-    /// [`MAX_ROW`].
+    /// [`ErrorCode::Corrupted`] if the bytes are not a binary copy with the expected columns.
+    /// [`ErrorCode::Unsupported`] if a row is longer than [`MAX_ROW`].
     pub fn next_row(&mut self) -> Result<Option<Tuple>, Fault> {
         loop {
             let length = match self.state {
@@ -100,10 +102,10 @@ impl CopyReader {
         }
     }
 
-    /// Says that no more bytes come.
+    /// Checks that the copy is complete at the end of the input.
     ///
     /// # Errors
-    /// [`ErrorCode::Unavailable`] if the copy has not ended: the connection was cut.
+    /// [`ErrorCode::Unavailable`] if the trailer is missing because the connection was lost.
     pub fn finish(&self) -> Result<(), Fault> {
         if self.state == CopyPhase::Ended && self.front().is_empty() {
             Ok(())
@@ -112,7 +114,7 @@ impl CopyReader {
         }
     }
 
-    /// What comes next, as far as it is there.
+    /// Returns the buffered bytes.
     fn front(&self) -> &[u8] {
         if self.partial.is_empty() {
             &self.chunk
@@ -121,14 +123,14 @@ impl CopyReader {
         }
     }
 
-    /// What was set aside comes next.
+    /// Moves the bytes in `partial` back to `chunk`.
     fn settle(&mut self) {
         if !self.partial.is_empty() {
             self.chunk = std::mem::take(&mut self.partial).freeze();
         }
     }
 
-    /// Keeps what is not a whole row until more comes.
+    /// Buffers an incomplete row until more bytes arrive.
     fn set_aside(&mut self) {
         let rest = std::mem::take(&mut self.chunk);
         self.partial.extend_from_slice(&rest);
@@ -139,7 +141,7 @@ impl CopyReader {
     }
 }
 
-/// The length of the header at the front, if it is wholly there.
+/// Returns the length of the header in `front`, if it is complete.
 pub(super) fn header_length(front: &[u8]) -> Result<Option<usize>, Fault> {
     let fixed = SIGNATURE.len() + 8;
     let Some(mut rest) = front.get(SIGNATURE.len()..fixed) else {
@@ -148,7 +150,8 @@ pub(super) fn header_length(front: &[u8]) -> Result<Option<usize>, Fault> {
     if !front.starts_with(SIGNATURE) {
         return Err(malformed("it does not begin like one"));
     }
-    // The upper half of the flags is critical; bit 16 says that rows carry OIDs, which no server does since 12.
+    // The upper half of the flags is critical. Bit 16 means that rows carry OIDs, which PostgreSQL
+    // 12 and later never send.
     if rest.get_u32() >> 16 != 0 {
         return Err(malformed("it has flags that are not known"));
     }
@@ -160,7 +163,8 @@ pub(super) fn header_length(front: &[u8]) -> Result<Option<usize>, Fault> {
     Ok((front.len() >= length).then_some(length))
 }
 
-/// The length of the row (or the trailer) at the front, if it is wholly there. `seen` is how far it was looked through, and is moved on.
+/// Returns the length of the first row or the trailer in `front`, if it is complete. Resumes the
+/// scan at `seen` and advances it.
 fn row_length(
     front: &[u8],
     columns: usize,
@@ -197,10 +201,10 @@ fn row_length(
     Ok((column == columns).then_some(offset))
 }
 
-/// The rows of a block of [`super::CopyBlocks`].
+/// Iterates over the rows in a block from [`super::CopyBlocks`].
 ///
 /// # Errors
-/// `Corrupted` if it is none.
+/// `Corrupted` if the block is malformed.
 pub(crate) fn rows_of(
     mut block: &[u8],
     columns: usize,
@@ -234,7 +238,7 @@ fn too_long() -> Fault {
     )
 }
 
-/// The connection was cut.
+/// Builds the error for a copy that was cut off.
 pub(super) fn stopped() -> Fault {
     Fault::new(ErrorCode::Unavailable, "the copy stopped before its end")
 }
@@ -301,7 +305,7 @@ pub(super) mod tests {
             let mut bytes = written(&rows).to_vec();
             let at = at.index(bytes.len());
             bytes[at] = byte;
-            // It must neither panic nor loop; whether it is an error depends on what was hit.
+            // This must neither panic nor loop. Whether it fails depends on the damaged byte.
             let _ = read(&mut CopyReader::new(2), &[&bytes]);
         }
     }

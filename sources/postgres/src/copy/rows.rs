@@ -1,4 +1,4 @@
-//! The rows of a `COPY … TO STDOUT` that is running.
+//! The rows of a running `COPY … TO STDOUT`.
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -8,7 +8,8 @@ use std::pin::Pin;
 use super::CopyReader;
 use crate::tuple::Tuple;
 
-/// The rows of a running binary copy, one after the other. Memory: one row, and one message of the connection.
+/// A stream of the rows of a running binary copy. It holds one row and one protocol message in
+/// memory.
 pub struct CopyRows {
     source: Pin<Box<dyn Stream<Item = Result<Bytes, Fault>> + Send>>,
     reader: CopyReader,
@@ -24,7 +25,8 @@ impl std::fmt::Debug for CopyRows {
 }
 
 impl CopyRows {
-    /// Over the chunks that the server sends ([`crate::session::CopyOut`]); rows have so many columns.
+    /// Wraps the chunks that the server sends ([`crate::session::CopyOut`]). Each row has `columns`
+    /// columns.
     #[must_use]
     pub fn new(
         source: impl Stream<Item = Result<Bytes, Fault>> + Send + 'static,
@@ -37,10 +39,10 @@ impl CopyRows {
         }
     }
 
-    /// The next row, or `None` once the copy has ended as it should. Cancel-safe.
+    /// Returns the next row, or `None` once the copy has ended properly. Cancel-safe.
     ///
     /// # Errors
-    /// What the server says; [`holdfast_types::ErrorCode::Unavailable`] if the copy was cut.
+    /// A server error, or [`holdfast_types::ErrorCode::Unavailable`] if the copy was cut off.
     pub async fn next(&mut self) -> Result<Option<Tuple>, Fault> {
         loop {
             if let Some(row) = self.reader.next_row()? {

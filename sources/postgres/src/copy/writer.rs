@@ -1,4 +1,4 @@
-//! Puts a binary copy together.
+//! Builds a binary copy.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_types::{ErrorCode, Fault};
@@ -32,7 +32,7 @@ impl CopyWriter {
     /// Adds a row.
     ///
     /// # Errors
-    /// [`ErrorCode::Internal`] if the row has values that are not known.
+    /// [`ErrorCode::Internal`] if the row has missing values.
     pub fn row(&mut self, row: &Tuple) -> Result<(), Fault> {
         if !row.is_whole() {
             return Err(Fault::new(
@@ -44,12 +44,12 @@ impl CopyWriter {
         Ok(())
     }
 
-    /// Takes what is ready.
+    /// Takes the buffered bytes.
     pub fn take(&mut self) -> Bytes {
         self.buffer.split().freeze()
     }
 
-    /// Ends the copy, and gives what was not yet taken.
+    /// Ends the copy and returns the remaining bytes.
     #[must_use]
     pub fn finish(mut self) -> Bytes {
         self.buffer.put_i16(TRAILER);

@@ -1,4 +1,4 @@
-//! The two forms of a connection string, `postgres://…` and `host=… user=…`, read as libpq reads them.
+//! Parses both forms of a connection string, `postgres://…` and `host=… user=…`, as libpq does.
 
 use holdfast_types::Fault;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use super::{invalid, keywords};
 
-/// Settings by their keywords. An empty value is a setting too: the environment then gives no other.
+/// Settings by keyword. An empty value counts as set, so the environment does not override it.
 pub type Settings = BTreeMap<String, String>;
 
-/// How a URL begins.
+/// The accepted URL schemes.
 const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];
 
 /// Characters that are percent-encoded in a role, a host name or a database.
@@ -19,10 +19,10 @@ const PART: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
-/// The same in an address in brackets.
+/// Characters that are percent-encoded in a bracketed address.
 const ADDRESS: &AsciiSet = &PART.remove(b':');
 
-/// The same in a value after the question mark.
+/// Characters that are percent-encoded in a query value.
 const VALUE: &AsciiSet = &ADDRESS.remove(b'/').remove(b',');
 
 /// Whether a text has the form of a URL.
@@ -35,10 +35,10 @@ fn after_scheme(text: &str) -> Option<&str> {
     SCHEMES.iter().find_map(|scheme| text.strip_prefix(scheme))
 }
 
-/// Reads `postgres://role:password@host:port/database?name=value&…` or `host=… user=…`.
+/// Parses `postgres://role:password@host:port/database?name=value&…` or `host=… user=…`.
 ///
 /// # Errors
-/// `InvalidArgument`, which never repeats the string: it may hold a password.
+/// `InvalidArgument`. The error never quotes the string, which may contain a password.
 pub fn parse(text: &str) -> Result<Settings, Fault> {
     match after_scheme(text) {
         Some(rest) => url_settings(rest),
@@ -53,7 +53,7 @@ pub fn url(settings: &Settings) -> String {
         let value = settings.get(name).map(String::as_str);
         value.filter(|value| !value.is_empty())
     };
-    // Lists, and directories of sockets, are easier to read after the question mark.
+    // Host lists and socket directories are easier to read in the query string.
     let host = value("host").filter(|host| !host.contains(',') && !host.starts_with('/'));
     let port = value("port").filter(|port| !port.contains(','));
     let (user, database) = (value("user"), value("dbname"));
@@ -110,8 +110,9 @@ fn url_settings(rest: &str) -> Result<Settings, Fault> {
     if authority.contains('@') || !authority.contains(':') {
         return settings;
     }
-    // With a slash or a question mark in the password, `ROLE:PASSWORD@HOST` looks like `HOST:PORT`. The rest of the password must not be taken for a
-    // database or a keyword, which are shown.
+    // If the password contains a slash or question mark, `ROLE:PASSWORD@HOST` looks like
+    // `HOST:PORT`. The rest of the password must not be parsed as a database or keyword, because
+    // those are displayed.
     let may_show_password = match &settings {
         Ok(settings) => database.contains('@') && !settings.contains_key("user"),
         Err(_) => rest.contains('@'),
@@ -127,7 +128,7 @@ fn url_settings(rest: &str) -> Result<Settings, Fault> {
     }
 }
 
-/// Reads a URL whose settings begin at the first question mark from `start` on.
+/// Parses a URL whose query string begins at the first question mark at or after `start`.
 fn read_url(rest: &str, start: usize) -> Result<Settings, Fault> {
     let (before, after) = rest.split_at(start);
     let (after, query) = after.split_once('?').unwrap_or((after, ""));
@@ -162,7 +163,7 @@ fn read_url(rest: &str, start: usize) -> Result<Settings, Fault> {
     Ok(settings)
 }
 
-/// The hosts and the ports of `host:port,[::1]:port`, each as a list with commas.
+/// Splits `host:port,[::1]:port` into comma-separated lists of hosts and ports.
 fn hosts_and_ports(servers: &str) -> Result<(String, String), Fault> {
     let (mut hosts, mut ports) = (Vec::new(), Vec::new());
     for server in servers.split(',') {
@@ -245,7 +246,7 @@ fn pair_settings(text: &str) -> Result<Settings, Fault> {
                 Some(_) | None => break,
             }
         }
-        // What follows a password without quotes may be the rest of it, and is not repeated.
+        // The text after an unquoted password may be part of it, so the error must not quote it.
         let is_after_password = settings.contains_key("password");
         add(&mut settings, name, value).map_err(|fault| match is_after_password {
             true => wrong(),
@@ -259,7 +260,7 @@ fn is_blank(c: &char) -> bool {
     c.is_ascii_whitespace() || *c == '\u{b}'
 }
 
-/// Adds a setting; the last one of a keyword counts.
+/// Adds a setting. The last value of a keyword wins.
 fn add(settings: &mut Settings, name: String, value: String) -> Result<(), Fault> {
     if name == "requiressl" {
         let mode = match value.starts_with('1') {
@@ -286,7 +287,7 @@ mod tests {
         pairs.iter().map(owned).collect()
     }
 
-    /// What `PQconninfoParse` of libpq 15 makes of the same strings.
+    /// The expected results come from `PQconninfoParse` in libpq 15.
     #[test]
     fn strings_mean_what_they_mean_to_libpq() {
         let cases: &[(&str, &[(&str, &str)])] = &[
@@ -406,7 +407,7 @@ mod tests {
         }
     }
 
-    /// libpq takes the first `@` for the end of the password, and the rest for a host that cannot be.
+    /// libpq ends the password at the first `@`, which leaves an invalid host.
     #[test]
     fn a_password_may_have_an_at_sign() {
         let read = parse("postgres://u:p@ss@h/d").expect("legal");

@@ -1,31 +1,32 @@
-//! The keywords of libpq's connection strings, and who uses each.
+//! The keywords of libpq's connection strings, and which component uses each.
 
 use holdfast_types::Fault;
 
 use super::invalid;
 
-/// From this similarity on, of 0 to 1, a keyword is named as the one that was probably meant.
+/// The minimum similarity, from 0 to 1, at which a keyword is suggested.
 const NEAR: f64 = 0.85;
 
-/// Who uses a setting.
+/// The component that uses a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UsedBy {
-    /// Every session: the setting is a part of a server's address.
+    /// Every session. The setting is part of a server's address.
     Session,
-    /// Whoever completes an address: the setting names files of that machine, or chooses one of several servers.
+    /// The client that completes an address. The setting names files on its machine, or selects one
+    /// of several servers.
     Client,
-    /// Nobody: it tunes what is not used, or what sessions set by themselves.
+    /// None. The setting tunes an unused feature, or one that sessions configure themselves.
     Nobody,
 }
 
 /// A keyword of a connection string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Keyword {
-    /// As it is written.
+    /// The keyword's spelling.
     pub name: &'static str,
-    /// The environment variable that gives the value where nothing else does.
+    /// The environment variable that supplies the default value.
     pub variable: Option<&'static str>,
-    /// Who uses it.
+    /// The component that uses the keyword.
     pub used_by: UsedBy,
 }
 
@@ -108,13 +109,13 @@ pub static KEYWORDS: &[Keyword] = &[
     unused("tcp_user_timeout", None),
 ];
 
-/// The keyword of that name.
+/// Looks up a keyword by name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Keyword> {
     KEYWORDS.iter().find(|keyword| keyword.name == name)
 }
 
-/// The error for a name that is no keyword.
+/// Builds the error for an unknown keyword.
 #[must_use]
 pub fn unknown(name: &str) -> Fault {
     let fault = invalid(format!(
@@ -129,7 +130,7 @@ pub fn unknown(name: &str) -> Fault {
 
 fn nearest(name: &str) -> Option<&'static str> {
     let name = name.to_ascii_lowercase();
-    // The word of many other clients, and not much like ours.
+    // Many other clients use this word, and it does not resemble `dbname`.
     if name == "database" {
         return Some("dbname");
     }
@@ -141,7 +142,8 @@ fn nearest(name: &str) -> Option<&'static str> {
         .map(|(_, near)| near)
 }
 
-/// What a session loses without a setting that it does not use; `None` if it loses nothing.
+/// Describes the consequence of ignoring an unused setting. Returns `None` if ignoring it is
+/// harmless.
 #[must_use]
 pub fn loss(name: &str, value: &str) -> Option<&'static str> {
     if value.is_empty() {
@@ -169,7 +171,7 @@ pub fn loss(name: &str, value: &str) -> Option<&'static str> {
     })
 }
 
-/// Refuses a setting that a session does not use, if it loses something without it.
+/// Rejects an unused setting unless ignoring it is harmless.
 ///
 /// # Errors
 /// `InvalidArgument`, which names the setting.

@@ -1,4 +1,4 @@
-//! The forms of a table's columns in one database.
+//! The value shapes of a table's columns in one database.
 
 use super::shape::ValueShape;
 use crate::identifier::{Spelling, literal, qualified};
@@ -12,17 +12,18 @@ use holdfast_types::{ErrorCode, Fault, RowSum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How deep types are followed; PostgreSQL lets no type contain itself.
+/// The maximum nesting depth of types to follow. PostgreSQL does not allow a type to contain
+/// itself.
 const MOST_DEPTH: u32 = 32;
 
-/// A type's kind and parts, from PostgreSQL's catalog.
+/// A type's kind and component types, from PostgreSQL's catalog.
 #[derive(Debug, Clone)]
 struct TypeStructure {
     how: char,
     of: Vec<u32>,
 }
 
-/// How the rows of a table are added up: which of their columns carry numbers of types, and which are the key.
+/// Describes how to sum a table's rows: which columns embed type OIDs, and which form the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowForms {
     shapes: Vec<ValueShape>,
@@ -30,10 +31,11 @@ pub struct RowForms {
 }
 
 impl RowForms {
-    /// Reads the forms of a table in the session's database. Rows that come from another database have the same ones.
+    /// Reads the forms of a table in the session's database. They also apply to rows from another
+    /// database.
     ///
     /// # Errors
-    /// `NotFound` if a column of the layout is missing; what the server says.
+    /// `NotFound` if a column of the layout is missing, or a server error.
     pub async fn read(
         session: &Session,
         layout: &Layout,
@@ -79,10 +81,10 @@ impl RowForms {
         })
     }
 
-    /// As [`read`](Self::read), of several tables at once, each with the place where it is.
+    /// Like [`read`](Self::read), for several tables at once, each with its load target.
     ///
     /// # Errors
-    /// As there.
+    /// The same as `read`.
     pub(crate) async fn read_all(
         session: &Session,
         tables: &[(&Layout, &LoadTarget)],
@@ -132,10 +134,11 @@ impl RowForms {
         forms.collect()
     }
 
-    /// The forms of tables that stand in the session's database as their layouts say, of all at once.
+    /// Reads the forms of several tables whose layouts describe them exactly in the session's
+    /// database.
     ///
     /// # Errors
-    /// What the server says.
+    /// The query fails.
     pub(crate) async fn of_layouts(
         session: &Session,
         layouts: &[Arc<Layout>],
@@ -165,18 +168,18 @@ impl RowForms {
         }
     }
 
-    /// Adds a row to a sum: by its key, empty without one, and its values.
+    /// Adds a row's key and values to `sum`. The key is empty if the table has none.
     ///
     /// # Errors
-    /// `Corrupted` if the row has not this form.
+    /// `Corrupted` if the row does not match these forms.
     pub fn add(&self, sum: &mut RowSum, row: &Tuple) -> Result<(), Fault> {
         self.add_checked(sum, row.bytes(), &mut Vec::new())
     }
 
-    /// As [`add`](Self::add), for the bytes of a tuple that was checked; `key` is a buffer.
+    /// Like [`add`](Self::add), for the bytes of a validated tuple. `key` is a scratch buffer.
     ///
     /// # Errors
-    /// `Corrupted` if the row has not this form.
+    /// `Corrupted` if the row does not match these forms.
     pub(crate) fn add_checked(
         &self,
         sum: &mut RowSum,
@@ -229,7 +232,7 @@ fn missing(schema: &str, table: &str, column: &str) -> Fault {
     )
 }
 
-/// A text in single quotes, also in a session whose statements are not read as UTF-8.
+/// Quotes a string literal. This also works in sessions whose encoding is not UTF-8.
 pub(super) fn text(spelling: Spelling, value: &str) -> String {
     if spelling == Spelling::Direct || value.is_ascii() {
         return literal(value);
@@ -246,7 +249,7 @@ pub(super) fn text(spelling: Spelling, value: &str) -> String {
     format!("U&'{escaped}'")
 }
 
-/// What types are made of, and what those are made of, and so on.
+/// Reads the structure of the given types and, recursively, of their components.
 async fn made_of(
     session: &Session,
     start: BTreeSet<u32>,
@@ -301,7 +304,7 @@ fn shape(oid: u32, types: &BTreeMap<u32, TypeStructure>, depth: u32) -> ValueSha
         'a' => ValueShape::Array(Box::new(part())),
         'c' => ValueShape::Record(parts.collect()),
         'd' => part(),
-        // Without numbers in its bounds a range has none.
+        // A range embeds type OIDs only if its bounds do.
         'r' => match part() {
             ValueShape::Plain => ValueShape::Plain,
             bound => ValueShape::Range(Box::new(bound)),

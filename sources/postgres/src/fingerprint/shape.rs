@@ -1,13 +1,13 @@
-//! Where values of nested types carry numbers of types.
+//! Locates the type OIDs embedded in values of nested types.
 
 use bytes::{BufMut, BytesMut};
 
-/// How a value is nested, as far as numbers of types are in it.
+/// The structure of a value, as far as it embeds type OIDs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ValueShape {
-    /// Nothing is in it.
+    /// A value without type OIDs.
     Plain,
-    /// An array: the element type's number, and elements.
+    /// An array: the element type's OID, and the elements.
     Array(Box<ValueShape>),
     /// A composite value: each field's type and value.
     Record(Vec<ValueShape>),
@@ -17,7 +17,8 @@ pub(super) enum ValueShape {
     Multirange(Box<ValueShape>),
 }
 
-/// A range with no bounds in it, a lower bound that is infinite or missing, and an upper one: PostgreSQL's flags.
+/// PostgreSQL's range flags: an empty range, an infinite or null lower bound, and the same for the
+/// upper bound.
 const EMPTY: u8 = 0x01;
 const NO_LOWER: u8 = 0x08 | 0x20;
 const NO_UPPER: u8 = 0x10 | 0x40;
@@ -27,7 +28,8 @@ impl ValueShape {
         *self == Self::Plain
     }
 
-    /// The value with every number of a type in it set to zero. `None` if it has not this shape.
+    /// Returns `value` with every embedded type OID set to zero, or `None` if it does not have this
+    /// shape.
     pub(super) fn neutral(&self, value: &[u8]) -> Option<BytesMut> {
         let mut reader = ValueReader(value);
         let mut out = BytesMut::with_capacity(value.len());
@@ -97,7 +99,7 @@ impl<'a> ValueReader<'a> {
         Some(())
     }
 
-    /// A length and so many bytes, or −1 for null.
+    /// Copies a length-prefixed value. A length of −1 means null.
     fn nested(&mut self, shape: &ValueShape, out: &mut BytesMut) -> Option<()> {
         let length = self.keep_i32(out)?;
         if length >= 0 {

@@ -1,8 +1,10 @@
 //! Every version of every row in a window, and the state at any commit in it.
 //!
-//! A version may lack values: an update that did not touch an out-of-line value does not log it. The value is that of the version before, which
-//! is in the window under the same key, or under another one if the update changed the key, or lies before the window. [`History::as_of`]
-//! follows that line back, in passes over the sorted file: what a pass cannot answer for is asked of another key in the next one.
+//! A version may lack values, because an update does not log an unchanged TOAST value. The value is
+//! then in the previous version. That version is in the window under the same key, or under the old
+//! key if the update changed it, or before the window. [`History::as_of`] follows these links back
+//! in passes over the sorted file. A row that one pass cannot resolve is looked up under its old
+//! key in the next.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
@@ -17,7 +19,7 @@ use crate::key::Key;
 use crate::layout::{Lsn, Oid};
 use crate::tuple::Tuple;
 
-/// Every version of every row that changed in a window, in order of relation, key, position.
+/// Every version of every row that changed in a window, sorted by relation, key and position.
 #[derive(Debug)]
 pub struct History {
     run: Arc<SortedRun>,
@@ -25,13 +27,13 @@ pub struct History {
     reshaped: BTreeMap<Oid, ChangePosition>,
 }
 
-/// The state at a commit, over that at the start of the window.
+/// The state at a commit, as changes to the state at the start of the window.
 ///
-/// Where a row is not whole, its unchanged values are those of the row that had the key `origin` (its own, if there is none) at the start of the
-/// window.
+/// An incomplete row takes its unchanged values from the row that had the key `origin` at the start
+/// of the window. Without an `origin`, it uses its own key.
 pub type StateAtCommit = NetChanges;
 
-/// Where the unchanged values of a row are.
+/// The location of a row's unchanged values.
 #[derive(Debug, Clone)]
 enum ValueOrigin {
     /// In the row that had this key at the start of the window.
@@ -43,7 +45,7 @@ enum ValueOrigin {
 /// The state of a row at a position.
 #[derive(Debug, Clone)]
 enum RowState {
-    /// As at the start of the window.
+    /// Unchanged since the start of the window.
     Start,
     Gone,
     Whole(Tuple),
@@ -63,27 +65,29 @@ impl History {
         }
     }
 
-    /// All versions in order.
+    /// Returns all versions in order.
     #[must_use]
     pub fn versions(&self) -> FoldedRows {
         FoldedRows::new(Arc::clone(&self.run))
     }
 
-    /// All truncations, in order of relation and position.
+    /// Returns all truncations, sorted by relation and position.
     pub fn truncations(&self) -> impl Iterator<Item = (Oid, ChangePosition)> {
         self.truncations.all()
     }
 
-    /// Relations whose changes came in another form than planned: their history ends there.
+    /// Returns the relations whose changes did not match the planned layout. Their history ends at
+    /// that position.
     #[must_use]
     pub fn reshaped(&self) -> &BTreeMap<Oid, ChangePosition> {
         &self.reshaped
     }
 
-    /// The state after all commits with a record before `end`. Files go into `directory`, `memory` bounds what is held. Blocking.
+    /// Computes the state after all commits before `end`. It writes files to `directory` and holds
+    /// at most `memory` bytes. Blocking.
     ///
     /// # Errors
-    /// A full or failing disk; [`ErrorCode::Corrupted`] if the versions contradict each other.
+    /// The disk is full or fails. [`ErrorCode::Corrupted`] if the versions contradict each other.
     pub fn as_of(&self, end: Lsn, directory: &str, memory: usize) -> Result<StateAtCommit, Fault> {
         let sorter = |keep| Sorter::new(keep, self.run.disk(), directory, memory);
         let mut out = Resolution {
@@ -101,7 +105,7 @@ impl History {
         let run = out.rows.finish(|_| Ok(true))?;
         let truncated = self.truncations.relations().filter_map(|relation| {
             let position = self.truncations.last_before(relation, end)?;
-            // Whose transaction it was is of no use for a state in the past.
+            // A past state does not need the transaction id.
             Some((
                 relation,
                 LastTruncation {
@@ -118,7 +122,7 @@ impl History {
         ))
     }
 
-    /// The last state of each row.
+    /// Computes each row's last state before `end`.
     fn last_states(&self, end: Lsn, out: &mut Resolution) -> Result<(), Fault> {
         let end = ChangePosition::start_of(end);
         let mut walk = Walk::new(self);
@@ -145,7 +149,8 @@ impl History {
         }
     }
 
-    /// Answers what the row with one key was before a position, for the row with another key now.
+    /// Runs the pending lookups. Each finds the state of a row under its old key, just before the
+    /// key changed.
     fn answer(&self, questions: Arc<SortedRun>, out: &mut Resolution) -> Result<(), Fault> {
         let mut questions = RunReader::new(questions, 0);
         let mut reader = RunReader::new(Arc::clone(&self.run), 0);
@@ -187,8 +192,8 @@ impl History {
 /// The resolved rows, and the lookups that remain.
 struct Resolution {
     rows: Sorter,
-    /// For each row that is not whole: its relation, the key it comes from, the position before which that is meant; and as its content the row
-    /// and its own key.
+    /// One lookup for each incomplete row. Its version has the relation, the old key and the
+    /// position to look before. Its content has the row and its current key.
     questions: Sorter,
     asked: u64,
 }
@@ -272,10 +277,11 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// The state just before a position, to which no version lies nearer than the last one applied.
+    /// Returns the state just before `position`. No version may lie between the last applied one
+    /// and that position.
     fn state_before(&self, position: ChangePosition) -> Result<RowState, Fault> {
         let truncations = &self.history.truncations;
-        // A window has no change at the very start of positions, so that nothing is hidden by the bounds being exclusive.
+        // No change has the lowest possible position, so the exclusive bounds miss nothing.
         if truncations.is_between(self.relation, self.position, position) {
             return Ok(RowState::Gone);
         }
@@ -283,7 +289,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// A row that may have become whole.
+/// Returns the state of a row that may now be complete.
 fn complete(row: Tuple, source: ValueOrigin) -> RowState {
     if row.is_whole() {
         RowState::Whole(row)

@@ -1,4 +1,4 @@
-//! Whether a key was touched, in bounded memory.
+//! Tests whether a key changed, in bounded memory.
 
 use holdfast_types::Fault;
 use std::collections::{BTreeSet, VecDeque};
@@ -10,33 +10,35 @@ use super::run::{RunReader, SortedRun};
 use crate::key::Key;
 use crate::layout::Oid;
 
-/// Bytes of keys that the index over a fold's file holds; with more, it becomes coarser.
+/// The memory limit of the index over a fold's file, in bytes. Beyond it, the index becomes
+/// coarser.
 pub const TOUCHED_INDEX_MEMORY: usize = 8 << 20;
 
-/// The most bytes of the filter that answers most questions without the file: ten bits a key, for 13 million keys.
+/// The maximum size of the Bloom filter, which answers most lookups without reading the file. At
+/// ten bits per key, it covers 13 million keys.
 pub const TOUCHED_FILTER_MEMORY: u64 = 16 << 20;
 
-/// Bytes of the file between two index entries, at least.
+/// The minimum distance between two index entries, in bytes of the file.
 const STRIDE: u64 = 64 << 10;
 
-/// Blocks whose keys are kept.
+/// The number of blocks whose keys are cached.
 const CACHED_BLOCKS: usize = 16;
 
-/// Bits of the filter for each key.
+/// Filter bits per key.
 const BITS_PER_KEY: u64 = 10;
 
-/// Places of the filter that each key marks.
+/// The number of filter bits that each key sets.
 const PROBES: u64 = 6;
 
-/// Answers whether a key was touched: a filter in memory, and behind it the fold's file, with an index.
+/// The set of changed keys: an in-memory Bloom filter in front of the fold's indexed file.
 #[derive(Debug)]
 pub struct ChangedKeys {
     run: Arc<SortedRun>,
     truncated: BTreeSet<Oid>,
     filter: Vec<u64>,
-    /// The first key of each block and where it begins.
+    /// The first key and the offset of each block.
     index: Vec<(Oid, Key, u64)>,
-    /// Blocks by their number in the index, with their keys, least recently read first.
+    /// The keys of cached blocks, by block number, least recently read first.
     cache: VecDeque<(usize, Vec<(Oid, Key)>)>,
 }
 
@@ -75,10 +77,11 @@ impl ChangedKeys {
         }
     }
 
-    /// Whether a row of an older layer is no longer valid: its key was touched, or its relation truncated. Blocking.
+    /// Whether a row of an older layer is obsolete, because its key changed or its relation was
+    /// truncated. Blocking.
     ///
     /// # Errors
-    /// A failing disk.
+    /// The disk fails.
     pub fn contains(&mut self, relation: Oid, key: &Key) -> Result<bool, Fault> {
         if self.truncated.contains(&relation) {
             return Ok(true);
@@ -103,10 +106,10 @@ impl ChangedKeys {
         Ok(is_in)
     }
 
-    /// What became of the row with a key; `None` if the key was not touched. Blocking.
+    /// Returns the last change to a key, or `None` if it did not change. Blocking.
     ///
     /// # Errors
-    /// A failing disk.
+    /// The disk fails.
     pub fn find(&self, relation: Oid, key: &Key) -> Result<Option<Op>, Fault> {
         let Some(block) = self.block_of(relation, key) else {
             return Ok(None);
@@ -123,7 +126,7 @@ impl ChangedKeys {
         Ok(None)
     }
 
-    /// The block in which a key is, if it is anywhere.
+    /// Returns the only block that may contain the key.
     fn block_of(&self, relation: Oid, key: &Key) -> Option<usize> {
         let is_marked =
             |(place, bit): (usize, u64)| self.filter.get(place).is_some_and(|word| word & bit != 0);
@@ -137,7 +140,7 @@ impl ChangedKeys {
         after.checked_sub(1)
     }
 
-    /// A reader at the start of a block, and where the block ends.
+    /// Returns a reader at the start of a block, and the block's end offset.
     fn block(&self, block: usize) -> (RunReader, u64) {
         let start = self.index.get(block).map_or(0, |(.., offset)| *offset);
         let end = self
@@ -159,7 +162,7 @@ impl ChangedKeys {
         Ok(keys)
     }
 
-    /// Drops every second block's entry; gives the bytes that the rest takes.
+    /// Drops every second index entry. Returns the size of the remaining ones in bytes.
     fn thin_out(&mut self) -> usize {
         let mut is_kept = false;
         self.index.retain(|_| {
@@ -173,7 +176,7 @@ impl ChangedKeys {
             .sum()
     }
 
-    /// The words and bits of the filter that belong to a key.
+    /// Returns the filter words and bit masks for a key.
     fn places(&self, relation: Oid, key: &Key) -> Vec<(usize, u64)> {
         let mut hasher = DefaultHasher::new();
         (relation, key).hash(&mut hasher);

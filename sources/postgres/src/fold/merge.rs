@@ -9,13 +9,13 @@ use super::KeepVersions;
 use super::record::{Entry, Op, Version};
 use super::run::{RunReader, SortedRun};
 
-/// All entries of several runs in order; of entries with the same version, that of the last run.
+/// Merges several runs in order. If entries have the same version, the last run wins.
 #[derive(Debug)]
 pub(super) struct RunMerge {
     readers: Vec<RunReader>,
-    /// The next version of each reader, and which reader it is.
+    /// Each reader's next version, with the reader's index.
     heads: BinaryHeap<Reverse<(Version, usize)>>,
-    /// What belongs to the heads.
+    /// The operations that belong to `heads`, by reader.
     ops: Vec<Option<Op>>,
     keep: KeepVersions,
 }
@@ -37,7 +37,7 @@ impl RunMerge {
         Ok(merge)
     }
 
-    /// The next entry; with [`KeepVersions::Last`] the last one of its row.
+    /// Returns the next entry. With [`KeepVersions::Last`], this is the last version of its row.
     pub(super) fn next(&mut self) -> Result<Option<Entry>, Fault> {
         let Some(mut entry) = self.pop()? else {
             return Ok(None);

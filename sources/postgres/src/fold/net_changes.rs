@@ -10,10 +10,10 @@ use super::{ChangedKeys, LastTruncation, Sorter};
 use crate::changes::ChangePosition;
 use crate::layout::Oid;
 
-/// The last version of every row that was changed, in order of relation and key, in a file that is removed with it.
+/// The last version of every changed row, sorted by relation and key. Dropping it removes its file.
 ///
-/// Rows of older layers (the base, earlier incrementals) count only if their relation is not in [`Self::truncated`] and their key is not in
-/// here ([`Self::touched`]).
+/// A row from an older layer (the base copy or an earlier incremental) is valid only if its
+/// relation is not in [`Self::truncated`] and its key is not in [`Self::touched`].
 #[derive(Debug)]
 pub struct NetChanges {
     run: Arc<SortedRun>,
@@ -44,34 +44,36 @@ impl NetChanges {
         (self.run, self.truncated, self.reshaped)
     }
 
-    /// Relations that were emptied, with their last truncation: all older rows of theirs are gone.
+    /// Returns the truncated relations, each with its last truncation. All their older rows are
+    /// gone.
     #[must_use]
     pub fn truncated(&self) -> &BTreeMap<Oid, LastTruncation> {
         &self.truncated
     }
 
-    /// Relations whose changes came in another form than planned, with where that was noticed first: they must be read whole.
+    /// Returns the relations whose changes did not match the planned layout, each with the first
+    /// such position. They must be copied in full.
     #[must_use]
     pub fn reshaped(&self) -> &BTreeMap<Oid, ChangePosition> {
         &self.reshaped
     }
 
-    /// Rows in it, deleted ones included.
+    /// Returns the number of rows, including deleted ones.
     #[must_use]
     pub fn entries(&self) -> u64 {
         self.run.entries()
     }
 
-    /// All rows, in order of relation and key.
+    /// Returns all rows, sorted by relation and key.
     #[must_use]
     pub fn rows(&self) -> FoldedRows {
         FoldedRows::new(Arc::clone(&self.run))
     }
 
-    /// What answers whether a key is in here. Blocking: it reads the file once.
+    /// Builds the set of changed keys. This blocks while it reads the file once.
     ///
     /// # Errors
-    /// A failing disk.
+    /// The disk fails.
     pub fn touched(&self) -> Result<ChangedKeys, Fault> {
         ChangedKeys::build(
             Arc::clone(&self.run),
@@ -79,10 +81,11 @@ impl NetChanges {
         )
     }
 
-    /// This fold without the relations in `replaced` (they are read whole), and with the rows in `fixes` in the place of its own. Blocking.
+    /// Replaces rows with those in `fixes`, and removes the relations in `replaced`, which are
+    /// copied in full. Blocking.
     ///
     /// # Errors
-    /// A full or failing disk; [`ErrorCode::Internal`] if a row is still not whole.
+    /// The disk is full or fails. [`ErrorCode::Internal`] if a row is still incomplete.
     pub fn overlay(self, mut fixes: Sorter, replaced: &BTreeSet<Oid>) -> Result<Self, Fault> {
         fixes.adopt(self.run)?;
         let run = fixes.finish(|entry| {
@@ -112,7 +115,7 @@ impl NetChanges {
 #[derive(Debug)]
 pub struct FoldedRows {
     reader: RunReader,
-    /// An entry that was read, and not yet given.
+    /// An entry that was read but not yet returned.
     ahead: Option<Entry>,
 }
 
@@ -124,10 +127,10 @@ impl FoldedRows {
         }
     }
 
-    /// The next entry. Blocking.
+    /// Returns the next entry. Blocking.
     ///
     /// # Errors
-    /// A failing disk.
+    /// The disk fails.
     pub fn next_entry(&mut self) -> Result<Option<Entry>, Fault> {
         match self.ahead.take() {
             Some(entry) => Ok(Some(entry)),
@@ -135,11 +138,11 @@ impl FoldedRows {
         }
     }
 
-    /// The next row with values that are not known, in relations that are not in `replaced`. With `only` it stops, without passing over it, at
-    /// the first entry of another relation. Blocking.
+    /// Returns the next incomplete row of a relation that is not in `replaced`. With `only`, stops
+    /// at the first entry of another relation without consuming it. Blocking.
     ///
     /// # Errors
-    /// A failing disk.
+    /// The disk fails.
     pub fn next_unresolved(
         &mut self,
         replaced: &BTreeSet<Oid>,

@@ -1,4 +1,4 @@
-//! What a fold keeps, and its form in files.
+//! A fold's entries and their file encoding.
 
 use bytes::{BufMut, Bytes};
 use holdfast_types::{ErrorCode, Fault};
@@ -15,7 +15,7 @@ pub struct Version {
     pub relation: Oid,
     /// The key.
     pub key: Key,
-    /// When it came to be.
+    /// The position of the change that created this version.
     pub position: ChangePosition,
 }
 
@@ -27,26 +27,26 @@ impl Version {
     }
 }
 
-/// What became of a row.
+/// The effect of a change on a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Op {
     /// There is no row with this key.
     Delete,
-    /// The row is this.
+    /// The row has this content.
     Put {
-        /// Its values, perhaps with some left unchanged.
+        /// The row's values, possibly without the unchanged ones.
         row: Tuple,
-        /// The key under which the row had its unchanged values just before, if it is another one.
+        /// The previous key, if it differs. The row's unchanged values are found under it.
         origin: Option<Key>,
     },
 }
 
-/// A version and what became of the row.
+/// A row version and its content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Of which row, and when.
+    /// The row and the position.
     pub version: Version,
-    /// What.
+    /// The change.
     pub op: Op,
 }
 
@@ -54,10 +54,10 @@ const DELETE: u8 = 0;
 const PUT: u8 = 1;
 const PUT_FROM: u8 = 2;
 
-/// What an entry takes in memory beside its key and values: nodes of the tree, handles of buffers.
+/// The memory overhead of an entry, in bytes: tree nodes and buffer handles.
 const OVERHEAD: usize = 160;
 
-/// The memory that an entry takes, in bytes, about.
+/// Estimates an entry's memory use in bytes.
 pub(super) fn memory(version: &Version, op: &Op) -> usize {
     let values = match op {
         Op::Delete => 0,
@@ -68,10 +68,11 @@ pub(super) fn memory(version: &Version, op: &Op) -> usize {
     OVERHEAD + version.key.bytes().len() + values
 }
 
-/// Bytes before an entry that say how long it is.
+/// The size of an entry's length prefix, in bytes.
 pub(super) const LENGTH: usize = 8;
 
-/// Writes all of an entry but its row, which is the end of it and is given back: length (u64), relation, position, kind, key, origin.
+/// Encodes an entry's length (u64), relation, position, kind, key and origin. Returns the row's
+/// bytes, which the caller must append.
 pub(super) fn encode<'a>(version: &Version, op: &'a Op, out: &mut Vec<u8>) -> &'a [u8] {
     let start = out.len();
     out.put_u64(0);
@@ -104,7 +105,7 @@ pub(super) fn encode<'a>(version: &Version, op: &'a Op, out: &mut Vec<u8>) -> &'
     row
 }
 
-/// Reads an entry, without its length.
+/// Decodes an entry, without its length prefix.
 pub(super) fn decode(bytes: &[u8]) -> Result<Entry, Fault> {
     decode_parts(bytes).ok_or_else(|| {
         Fault::new(

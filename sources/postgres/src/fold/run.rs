@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use super::record::{Entry, LENGTH, Op, Version, decode, encode};
 
-/// Bytes that are written at once.
+/// The size of the write buffer, in bytes.
 const WRITE_BUFFER: usize = 1 << 20;
 
-/// Bytes that each run that is being merged reads ahead.
+/// The size of each run's read-ahead buffer during a merge, in bytes.
 const READ_BUFFER: usize = 256 << 10;
 
-/// A sorted run, written to its end. Its file is removed with it.
+/// A completely written sorted run. Dropping it removes its file.
 #[derive(Debug)]
 pub(crate) struct SortedRun {
     disk: Arc<dyn Disk>,
@@ -25,7 +25,7 @@ pub(crate) struct SortedRun {
 
 impl Drop for SortedRun {
     fn drop(&mut self) {
-        // A file that stays behind is removed with its directory by whoever made that.
+        // If this fails, the directory's owner removes the file with the directory.
         let _ = self.disk.remove(&self.path);
     }
 }
@@ -44,7 +44,7 @@ impl SortedRun {
     }
 }
 
-/// Writes a run. What was written is removed if it is dropped before its end.
+/// Writes a run. Dropping an unfinished writer removes the file.
 #[derive(Debug)]
 pub(super) struct RunWriter {
     run: SortedRun,
@@ -72,7 +72,7 @@ impl RunWriter {
         })
     }
 
-    /// Adds an entry, which must be later in order than the one before. A long row is written from where it is.
+    /// Adds an entry, which must sort after the previous one. A long row bypasses the buffer.
     pub(super) fn push(&mut self, version: &Version, op: &Op) -> Result<(), Fault> {
         let row = encode(version, op, &mut self.buffer);
         self.run.entries += 1;
@@ -87,7 +87,7 @@ impl RunWriter {
         self.write(row)
     }
 
-    /// Ends the run. It is not synced: it does not outlive the process.
+    /// Finishes the run. It is not synced, because it does not outlive the process.
     pub(super) fn finish(mut self) -> Result<SortedRun, Fault> {
         self.flush()?;
         Ok(self.run)
@@ -111,19 +111,19 @@ impl RunWriter {
     }
 }
 
-/// Reads a run from an offset on.
+/// Reads a run, starting at an offset.
 #[derive(Debug)]
 pub(super) struct RunReader {
     run: Arc<SortedRun>,
-    /// Where the next piece is read.
+    /// The file offset of the next read.
     offset: u64,
     buffer: Vec<u8>,
-    /// How much of the buffer was given out.
+    /// The number of buffered bytes already consumed.
     used: usize,
 }
 
 impl RunReader {
-    /// Reads from `offset`, where an entry begins.
+    /// Creates a reader at `offset`, which must be the start of an entry.
     pub(super) fn new(run: Arc<SortedRun>, offset: u64) -> Self {
         Self {
             run,
@@ -133,12 +133,12 @@ impl RunReader {
         }
     }
 
-    /// Where the next entry begins.
+    /// Returns the offset of the next entry.
     pub(super) fn position(&self) -> u64 {
         self.offset - (self.buffer.len() - self.used) as u64
     }
 
-    /// The next entry.
+    /// Returns the next entry.
     pub(super) fn next(&mut self) -> Result<Option<Entry>, Fault> {
         if self.position() >= self.run.length {
             return Ok(None);
@@ -154,7 +154,7 @@ impl RunReader {
         Ok(Some(entry))
     }
 
-    /// The next `length` bytes, which stay the next ones.
+    /// Returns the next `length` bytes without consuming them.
     fn peek(&mut self, length: usize) -> Result<&[u8], Fault> {
         if self.buffer.len() - self.used < length {
             let left = self.run.length - self.offset;

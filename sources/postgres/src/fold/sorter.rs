@@ -14,14 +14,15 @@ use crate::changes::ChangePosition;
 use crate::key::Key;
 use crate::layout::{Lsn, Oid};
 
-/// Bytes of keys and values that a fold holds at once, where nothing else is said.
+/// The default memory limit for a fold's keys and values, in bytes.
 pub const DEFAULT_MEMORY: usize = 64 << 20;
 
-/// Runs of one level that are merged into one of the next. With the default memory, three levels hold 256 GiB, in at most 45 runs: reading them takes
-/// 12 MiB more.
+/// The number of runs of one level that are merged into one run of the next. With the default
+/// memory, three levels hold 256 GiB in at most 45 runs, and reading them takes 12 MiB more.
 const FAN_IN: usize = 16;
 
-/// Sorts versions of rows: a sorted table in memory, runs in files, runs of runs.
+/// An external sorter for row versions. It spills a sorted in-memory table to runs on disk, and
+/// merges them in levels.
 #[derive(Debug)]
 pub struct Sorter {
     keep: KeepVersions,
@@ -36,7 +37,7 @@ pub struct Sorter {
 }
 
 impl Sorter {
-    /// A sorter with nothing in it; see [`super::Fold::new`].
+    /// Creates an empty sorter. See [`super::Fold::new`].
     #[must_use]
     pub fn new(keep: KeepVersions, disk: Arc<dyn Disk>, directory: &str, memory: usize) -> Self {
         Self {
@@ -51,10 +52,10 @@ impl Sorter {
         }
     }
 
-    /// Adds a version; one that is already there is replaced. Blocking: it may write a run.
+    /// Adds a version, replacing an equal one. This blocks if it writes a run.
     ///
     /// # Errors
-    /// A full or failing disk.
+    /// The disk is full or fails.
     pub fn push(&mut self, version: Version, op: Op) -> Result<(), Fault> {
         if self.keep == KeepVersions::Last {
             let first = Version {
@@ -80,7 +81,7 @@ impl Sorter {
         Ok(())
     }
 
-    /// Forgets what is in memory of a relation's versions before a position.
+    /// Drops a relation's in-memory versions before `position`.
     pub(super) fn forget_before(&mut self, relation: Oid, position: ChangePosition) {
         let first = Version {
             relation,
@@ -106,18 +107,18 @@ impl Sorter {
         }
     }
 
-    /// Bytes that are held in memory.
+    /// Returns the number of bytes held in memory.
     #[cfg(test)]
     pub(super) fn pending_bytes(&self) -> usize {
         self.pending_bytes
     }
 
-    /// Takes a run that was sorted before.
+    /// Adds an existing sorted run.
     pub(super) fn adopt(&mut self, run: Arc<SortedRun>) -> Result<(), Fault> {
         self.add(0, run)
     }
 
-    /// Ends: one run with the versions that are wanted. Blocking.
+    /// Merges everything into one run, keeping the versions that pass the filter. Blocking.
     pub(super) fn finish(
         mut self,
         is_wanted: impl FnMut(&Entry) -> Result<bool, Fault>,

@@ -1,4 +1,4 @@
-//! Folds against a plain map, with so little memory that every few versions are a run.
+//! Tests folds against a plain map, with so little memory that every few versions form a run.
 
 use holdfast_env::Disk;
 use holdfast_env_testing::MemoryDisk;
@@ -40,7 +40,7 @@ fn row(values: [Option<u32>; 3]) -> Tuple {
     Tuple::build(fields.into_iter()).expect("short")
 }
 
-/// What a step tries to do; where that is not possible, nothing happens.
+/// An attempted change. It is skipped if it is not possible.
 #[derive(Debug, Clone)]
 enum Step {
     Put { key: u8, values: [bool; 3] },
@@ -64,7 +64,7 @@ fn steps() -> impl Strategy<Value = Vec<(u8, Step)>> {
     vec((1u8..3, step), 0..60)
 }
 
-/// A history that can have happened: the rows before it, its events, and the rows after each commit.
+/// A valid history: the initial rows, the events, and the rows after each commit.
 struct Story {
     before: Rows,
     events: Vec<Event>,
@@ -170,7 +170,7 @@ fn fold(keep: KeepVersions, disk: &Arc<dyn Disk>, events: &[Event], memory: usiz
     fold
 }
 
-/// Puts a fold over older rows; unchanged values come from where the fold says.
+/// Applies a fold to older rows, taking unchanged values from their recorded origin.
 fn over(older: &Rows, folded: &NetChanges) -> Rows {
     let mut touched = folded.touched().expect("readable");
     let mut rows: Rows = BTreeMap::new();
@@ -195,7 +195,7 @@ fn over(older: &Rows, folded: &NetChanges) -> Rows {
     rows
 }
 
-/// What a re-read at the end of the story gives.
+/// Returns the rows that a reread at the end of the history would produce.
 fn fixes(
     disk: &Arc<dyn Disk>,
     folded: &NetChanges,
@@ -263,7 +263,7 @@ proptest! {
         let story = tell(steps);
         let disk = disk(MemoryDisk::new());
         let mut all = fold(KeepVersions::All, &disk, &story.events, memory);
-        // A window that is read again changes nothing.
+        // Reading a window again changes nothing.
         for event in &story.events {
             all.push(event.clone()).expect("room");
         }

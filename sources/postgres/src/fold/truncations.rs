@@ -1,4 +1,4 @@
-//! When relations were emptied.
+//! Tracks when relations were truncated.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
@@ -7,22 +7,23 @@ use super::KeepVersions;
 use crate::changes::{ChangePosition, RowChange, Truncation};
 use crate::layout::{Lsn, Oid};
 
-/// The most truncations that a history layer remembers; more end its window early.
+/// The maximum number of truncations that a history layer records. The fold fails beyond it.
 pub const MAX_TRUNCATIONS: usize = 1 << 20;
 
 /// The last truncation of a relation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastTruncation {
-    /// When it was.
+    /// The position of the truncation.
     pub position: ChangePosition,
-    /// 32 bits of the id of the transaction that did it.
+    /// The low 32 bits of the truncating transaction's id.
     pub xid: u32,
-    /// Whether the same transaction changed rows of the relation afterwards. If it did, a new file node may come from more than the
-    /// truncation: `TRUNCATE; INSERT; ALTER … TYPE … USING` rewrites what was inserted, and only the catalog's rows of the columns say so.
+    /// Whether the same transaction changed rows of the relation afterwards. If so, the truncation
+    /// may not be the only cause of a new filenode. `TRUNCATE; INSERT; ALTER … TYPE … USING`
+    /// rewrites the inserted rows, and only the columns' catalog rows reveal that.
     pub is_followed: bool,
 }
 
-/// Truncations by relation: the last of each, or all.
+/// The truncations of each relation: either the last one or all.
 #[derive(Debug)]
 pub(super) struct Truncations {
     keep: KeepVersions,
@@ -81,7 +82,7 @@ impl Truncations {
         Ok(())
     }
 
-    /// Notes that a row was changed, which may follow a truncation in its transaction.
+    /// Records whether a row change follows a truncation in the same transaction.
     pub(super) fn note_change(&mut self, change: &RowChange) {
         let known = self.by_relation.get_mut(&change.relation);
         if let Some(mut last) = known.and_then(BTreeMap::last_entry)
@@ -109,7 +110,7 @@ impl Truncations {
         before.next_back().map(|(position, _)| *position)
     }
 
-    /// Whether a relation was truncated after one position and before another one.
+    /// Whether a relation was truncated strictly between two positions.
     pub(super) fn is_between(
         &self,
         relation: Oid,
@@ -136,7 +137,7 @@ impl Truncations {
         self.by_relation.iter().flat_map(each)
     }
 
-    /// Relations that were ever truncated.
+    /// Returns the relations that were truncated at least once.
     pub(super) fn relations(&self) -> impl Iterator<Item = Oid> {
         self.by_relation.keys().copied()
     }

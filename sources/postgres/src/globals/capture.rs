@@ -10,8 +10,10 @@ use holdfast_types::{ErrorCode, Fault};
 /// Settings as a JSON list of `name=value`.
 const SETTINGS: &str = "array_to_json(s.setconfig)";
 
-/// Rights as a JSON list of `grantee\nright\ngrantable`; null where they are the default. Role names cannot hold a line break that
-/// would be taken for ours: the right and the flag are the last two lines.
+/// Builds SQL that returns an ACL as a JSON list with one string per privilege, or null for the
+/// default ACL. Each string has the grantee, the privilege and the grant option on separate lines.
+/// A line break in a role name is harmless, because the privilege and the option are always the
+/// last two lines.
 fn rights(acl: &str) -> String {
     format!(
         "CASE WHEN {acl} IS NULL THEN NULL ELSE (SELECT COALESCE(json_agg(x.t ORDER BY x.t), '[]') FROM \
@@ -54,7 +56,7 @@ fn parse_settings(list: Vec<String>) -> Vec<Setting> {
         .collect()
 }
 
-/// The server's major version.
+/// Returns the server's major version.
 pub(crate) async fn server_major(session: &Session) -> Result<u32, Fault> {
     let rows = ask(
         session,
@@ -68,10 +70,10 @@ pub(crate) async fn server_major(session: &Session) -> Result<u32, Fault> {
 }
 
 impl Globals {
-    /// Reads roles, memberships and tablespaces. Passwords only where the role may see them.
+    /// Reads roles, memberships and tablespaces. Includes passwords only if the role may read them.
     ///
     /// # Errors
-    /// What the server says.
+    /// A query fails.
     pub async fn capture(session: &Session) -> Result<Self, Fault> {
         let passwords = ask(
             session,
@@ -129,7 +131,7 @@ async fn memberships(session: &Session) -> Result<Vec<Membership>, Fault> {
     } else {
         "NULL, NULL"
     };
-    // The same membership may have been granted by several: granted once it is the same.
+    // Several grantors may have granted the same membership. One grant is equivalent.
     let sql = format!(
         "SELECT DISTINCT ON (g.rolname, u.rolname) g.rolname, u.rolname, m.admin_option, {options} \
          FROM pg_catalog.pg_auth_members AS m JOIN pg_catalog.pg_roles AS g ON g.oid = m.roleid \
@@ -171,10 +173,10 @@ async fn tablespaces(session: &Session) -> Result<Vec<Tablespace>, Fault> {
 }
 
 impl DatabaseFacts {
-    /// Reads the database that the client is connected to.
+    /// Reads the properties of the session's database.
     ///
     /// # Errors
-    /// What the server says.
+    /// A query fails.
     pub async fn capture(session: &Session) -> Result<Self, Fault> {
         let server_major = server_major(session).await?;
         let locale = match server_major {
@@ -231,7 +233,7 @@ impl DatabaseFacts {
     }
 }
 
-/// A text from the hexadecimal digits of its bytes.
+/// Decodes text from its hex-encoded bytes.
 fn from_digits(digits: &str) -> String {
     let pairs = digits.as_bytes().chunks(2);
     let bytes =

@@ -1,4 +1,4 @@
-//! What a database is apart from its contents.
+//! The properties of a database, excluding its contents.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 pub struct Setting {
     /// The parameter.
     pub name: String,
-    /// Its value as the catalog has it: lists are already quoted in it.
+    /// The value as stored in the catalog. List elements are already quoted.
     pub value: String,
 }
 
-/// A right that was granted.
+/// A granted privilege.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Grant {
-    /// The role; `None` is everybody.
+    /// The grantee, or `None` for `PUBLIC`.
     pub grantee: Option<String>,
-    /// The right: `CONNECT`.
+    /// The privilege, such as `CONNECT`.
     pub right: String,
-    /// Whether it may be granted on.
+    /// Whether the grantee has the grant option.
     pub grantable: bool,
 }
 
@@ -31,24 +31,24 @@ pub struct LocaleFacts {
     pub collate: String,
     /// `LC_CTYPE`.
     pub ctype: String,
-    /// Who provides the default collation: `c` the C library, `i` ICU, `b` PostgreSQL itself.
+    /// The provider of the default collation: `c` for the C library, `i` for ICU, `b` for built-in.
     pub provider: char,
-    /// The locale for ICU or PostgreSQL's own.
+    /// The locale for the ICU or built-in provider.
     pub locale: Option<String>,
     /// Rules added to an ICU locale.
     pub icu_rules: Option<String>,
-    /// The version of the collation that its indexes were built with.
+    /// The collation version with which the database's indexes were built.
     pub version: Option<String>,
 }
 
-/// An extension that is installed.
+/// An installed extension.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extension {
-    /// Its name.
+    /// The extension's name.
     pub name: String,
-    /// Its version.
+    /// The extension's version.
     pub version: String,
-    /// The schema of its objects.
+    /// The schema that contains the extension's objects.
     pub schema: String,
 }
 
@@ -56,44 +56,45 @@ fn yes() -> bool {
     true
 }
 
-/// A database apart from its contents.
+/// The properties of a database, excluding its contents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseFacts {
-    /// Its name.
+    /// The database's name.
     pub name: String,
-    /// Its owner.
+    /// The database's owner.
     pub owner: String,
     /// Locale and encoding.
     pub locale: LocaleFacts,
-    /// Its tablespace.
+    /// The database's default tablespace.
     pub tablespace: String,
-    /// Whether anybody can connect.
+    /// Whether the database accepts connections.
     pub allow_connections: bool,
-    /// The most connections, −1 for no limit.
+    /// The maximum number of connections, or −1 for no limit.
     pub connection_limit: i32,
     /// Whether it is a template.
     pub is_template: bool,
-    /// Its comment.
+    /// The database's comment.
     pub comment: Option<String>,
-    /// Rights, where they are not the default ones.
+    /// The privileges, if they are not the default.
     pub grants: Option<Vec<Grant>>,
-    /// Settings in it: for everybody (`None`) or for one role.
+    /// The database's settings, for all roles (`None`) or for one role.
     pub settings: Vec<(Option<String>, Setting)>,
-    /// The search path of a session in it: functions in constraints may count on it.
+    /// A session's search path in the database. Functions in constraints may depend on it.
     pub search_path: String,
-    /// Whether it still has the schema `public` that every new database has.
+    /// Whether the database still has the default schema `public`.
     pub has_public: bool,
-    /// Whether that has a comment: pg_dump does not say that the one of every new database was taken away.
+    /// Whether `public` has a comment. pg_dump does not record that the default comment was
+    /// removed.
     #[serde(default = "yes")]
     pub has_public_comment: bool,
-    /// Its extensions.
+    /// The installed extensions.
     pub extensions: Vec<Extension>,
     /// The server's major version.
     pub server_major: u32,
 }
 
 impl DatabaseFacts {
-    /// Settings in it that are for everybody.
+    /// Returns the settings that apply to all roles.
     #[must_use]
     pub fn common_settings(&self) -> Vec<Setting> {
         let common = self.settings.iter().filter(|(role, _)| role.is_none());

@@ -1,4 +1,4 @@
-//! The statements that make globals and databases again.
+//! Builds the statements that recreate globals and databases.
 
 use super::database::{DatabaseFacts, Grant, Setting};
 use super::{GlobalStatement, Globals, Membership, Role, Tablespace};
@@ -6,7 +6,8 @@ use crate::identifier::{literal, quote};
 use crate::schema::text;
 use std::collections::BTreeSet;
 
-/// Parameters whose value is a list of quoted names; pg_dump has the same list, since the server does not tell.
+/// The parameters whose value is a list of quoted names. The server does not expose this, so
+/// pg_dump has the same list.
 const LISTS: [&str; 8] = [
     "local_preload_libraries",
     "output_plugin_libraries",
@@ -32,13 +33,13 @@ impl Setting {
         } else {
             literal(&self.value)
         };
-        // A parameter of an extension has a dot between two names.
+        // The name of an extension's parameter has two parts, separated by a dot.
         let name: Vec<String> = self.name.split('.').map(quote).collect();
         format!("{} TO {value}", name.join("."))
     }
 }
 
-/// Splits a list of names as the server keeps it: `"$user", public`.
+/// Splits a list of names in the server's format, such as `"$user", public`.
 fn split_list(text: &str) -> Vec<String> {
     let mut list = Vec::new();
     let mut letters = text.chars().peekable();
@@ -67,8 +68,8 @@ fn split_list(text: &str) -> Vec<String> {
     list
 }
 
-/// `GRANT` statements for an object whose default rights were first taken away. Without an owner it belongs to the role that restores,
-/// which keeps its own.
+/// Builds statements that revoke an object's default privileges and then apply `grants`. If `owner`
+/// is `None`, the restoring role owns the object and keeps its privileges.
 pub(crate) fn grants(object: &str, owner: Option<&str>, grants: &[Grant]) -> Vec<String> {
     let mut list = vec![format!("REVOKE ALL ON {object} FROM PUBLIC")];
     list.extend(owner.map(|owner| format!("REVOKE ALL ON {object} FROM {}", quote(owner))));
@@ -87,7 +88,7 @@ pub(crate) fn grants(object: &str, owner: Option<&str>, grants: &[Grant]) -> Vec
     list
 }
 
-/// The rights of roles that exist, and of everybody.
+/// Keeps the grants to existing roles and to `PUBLIC`.
 pub(crate) fn of_roles(given: &[Grant], roles: &BTreeSet<String>) -> Vec<Grant> {
     let is_known = |grant: &&Grant| {
         let grantee = grant.grantee.as_ref();
@@ -97,7 +98,8 @@ pub(crate) fn of_roles(given: &[Grant], roles: &BTreeSet<String>) -> Vec<Grant> 
 }
 
 impl Globals {
-    /// The statements that make what a server does not have yet. What it has is left as it is.
+    /// Builds the statements that create the globals that a server lacks. Existing objects are left
+    /// unchanged.
     #[must_use]
     pub fn statements(
         &self,
@@ -230,8 +232,8 @@ impl Tablespace {
 }
 
 impl DatabaseFacts {
-    /// The statement that makes an empty database of another name with the same locale. It lets nobody in but superusers and its
-    /// owner, and belongs to the role that restores.
+    /// Builds the statement that creates an empty database named `name` with the same locale. The
+    /// restoring role owns it, and only superusers and the owner have access.
     pub(crate) fn create(&self, name: &str, server_major: u32, tablespace: Option<&str>) -> String {
         let locale = &self.locale;
         let mut sql = format!(
@@ -264,7 +266,8 @@ impl DatabaseFacts {
         sql
     }
 
-    /// Whatever else the database had, to be run in any database of the server. Roles that do not exist are left out.
+    /// Builds the statements that restore the database's remaining properties. They can run in any
+    /// database of the server. Roles that do not exist are skipped.
     pub(crate) fn settings_statements(
         &self,
         name: &str,
@@ -299,7 +302,8 @@ impl DatabaseFacts {
             Some(given) if rights => {
                 let owner = owner_known.then_some(self.owner.as_str());
                 let mut known = of_roles(given, roles);
-                // What it had as the owner is not granted to one that is not.
+                // If the original owner does not become the owner, it does not get its owner
+                // privileges.
                 known.retain(|it| owner_known || it.grantee.as_ref() != Some(&self.owner));
                 list.extend(grants(&format!("DATABASE {quoted}"), owner, &known));
             }
@@ -307,7 +311,8 @@ impl DatabaseFacts {
                 "GRANT CONNECT, TEMPORARY ON DATABASE {quoted} TO PUBLIC"
             )),
         }
-        // One of bytes that are no characters can only be said in the database itself.
+        // A comment with bytes that are not valid characters can only be set from inside the
+        // database.
         if let Some(comment) = self.comment.as_ref().filter(|it| !text::has_bytes(it)) {
             list.push(format!(
                 "COMMENT ON DATABASE {quoted} IS {}",

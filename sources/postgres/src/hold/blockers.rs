@@ -1,4 +1,4 @@
-//! Who is waited for.
+//! Finds the transactions that block a hold or a snapshot.
 
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,14 +6,15 @@ use std::fmt;
 
 use crate::session::Session;
 
-/// A transaction that is waited for.
+/// A transaction that Holdfast waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocker {
-    /// Its number.
+    /// The transaction id.
     pub xid: u32,
-    /// Its backend; `None` for a prepared transaction.
+    /// The backend's pid, or `None` for a prepared transaction.
     pub pid: Option<i32>,
-    /// Who, where, since when: `role app, database shop, from 10.0.0.7, transaction open since 2026-11-23 19:08:00+00`; the name of a prepared transaction.
+    /// A description, such as `role app, database shop, from 10.0.0.7, transaction open since
+    /// 2026-11-23 19:08:00+00`. For a prepared transaction, its name.
     pub who: String,
 }
 
@@ -26,8 +27,9 @@ impl fmt::Display for Blocker {
     }
 }
 
-/// Transactions that hold their number's lock now, on the whole server: those that write, and those between their commit record and their
-/// visibility. Subtransactions are left out where they can be told.
+/// Returns all transactions on the server that hold the lock on their own id. They are either
+/// writing, or have a commit record but are not yet visible. Subtransactions are omitted where they
+/// can be recognised.
 pub(super) async fn writers(session: &Session) -> Result<Vec<Blocker>, Fault> {
     let rows = session
         .query(
@@ -55,7 +57,7 @@ pub(super) async fn writers(session: &Session) -> Result<Vec<Blocker>, Fault> {
         .collect())
 }
 
-/// Those of `waited` that are still there.
+/// Returns the transactions in `waited` that are still running.
 pub(super) async fn remaining(
     session: &Session,
     waited: &BTreeSet<u32>,

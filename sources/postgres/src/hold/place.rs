@@ -1,4 +1,5 @@
-//! Placing a hold: publication, slot, and the wait for what is between its commit record and visibility.
+//! Places a hold: creates the publication and the slot, and waits for logged commits to become
+//! visible.
 
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault};
@@ -14,36 +15,40 @@ use crate::layout::{Layout, Lsn};
 use crate::replication::{CreatedSlot, ReplicationSession, SystemIdentity};
 use crate::session::{Purpose, Session};
 
-/// How often is looked who is waited for.
+/// The interval between two polls of the blocking transactions.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A hold that is ready: the first range may be read.
+/// A hold that is ready, so the first range may be read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacedHold {
-    /// Its names.
+    /// The names of the slot and the publication.
     pub names: HoldNames,
-    /// L0: changes of transactions whose commit record lies here or later come out of the slot.
+    /// The start LSN. The slot yields the transactions that commit at or after it.
     pub start: Lsn,
-    /// The server, at that moment.
+    /// The server's identity when the hold was placed.
     pub identity: SystemIdentity,
 }
 
-/// What placing a hold waits for, to be shown.
+/// The reason that placing a hold is waiting, for display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HoldWait {
-    /// The slot waits for transactions that wrote when it was asked for.
+    /// The slot waits for the transactions that were writing when it was requested.
     ForWriters(Vec<Blocker>),
-    /// Transactions are committed in the log and not visible yet: they wait for a standby, or for the disk.
+    /// Transactions have a commit record but are not yet visible. They wait for a standby or for
+    /// the disk.
     ForVisibility(Vec<Blocker>),
 }
 
-/// Places a hold on a database. Waits until every transaction that writes now, in any database of the server, has ended.
+/// Places a hold on a database. Waits for all transactions that are currently writing, in any
+/// database of the server.
 ///
-/// `show` is told now and then what is waited for.
+/// Periodically reports the blocking transactions to `show`.
 ///
 /// # Errors
-/// `DeadlineExceeded`, naming who was waited for, with nothing left behind but the publication; `AlreadyExists` if the slot exists (release it
-/// first); `ResourceExhausted` without a free slot or WAL sender; or what else the server says.
+/// * `DeadlineExceeded`, naming the blocking transactions. Only the publication is left behind.
+/// * `AlreadyExists` if the slot exists. Release it first.
+/// * `ResourceExhausted` if no slot or WAL sender is free.
+/// * Any other server error.
 pub async fn place(
     env: &Env,
     dsn: &Dsn,
@@ -65,10 +70,10 @@ pub async fn place(
     };
     let slot = match ready.await {
         Ok(slot) => slot,
-        // The one that is there is not ours to drop.
+        // The existing slot was not created by this call, so do not drop it.
         Err(fault) if fault.code == ErrorCode::AlreadyExists => return Err(fault),
         Err(fault) => {
-            // It may have been made in the very moment that nobody waited any more.
+            // The slot may have been created just as the wait was abandoned.
             drop(slots);
             slot::drop_slot(&session, &names.slot).await?;
             return Err(fault);
@@ -81,10 +86,10 @@ pub async fn place(
     })
 }
 
-/// Makes a slot, and tells who it waits for.
+/// Creates a slot, and reports the transactions that it waits for to `show`.
 ///
 /// # Errors
-/// `DeadlineExceeded`, naming who was waited for; what else the server says.
+/// `DeadlineExceeded`, naming the blocking transactions, or any other server error.
 pub(crate) async fn create(
     session: &Session,
     slots: &mut ReplicationSession,
@@ -101,7 +106,7 @@ pub(crate) async fn create(
         tokio::select! {
             created = &mut creation => break created,
             () = tokio::time::sleep(LOOK_INTERVAL) => {
-                // What is shown is for people: if looking fails, the wait goes on.
+                // The report is only informational, so keep waiting if the query fails.
                 if let Ok(found) = blocking(session, waiter).await {
                     blockers = found;
                     show(&HoldWait::ForWriters(blockers.clone()));
@@ -117,7 +122,8 @@ pub(crate) async fn create(
     })
 }
 
-/// The transactions that the slot's maker waits for; all that write, where its lock does not tell.
+/// Returns the transactions that block the slot's creation. If the backend's locks do not identify
+/// them, returns all writers.
 async fn blocking(session: &Session, waiter: i32) -> Result<Vec<Blocker>, Fault> {
     let rows = session
         .query(
@@ -149,12 +155,14 @@ fn overdue(what: &str, blockers: &[Blocker]) -> Fault {
         .hint("end these transactions (commit or roll back prepared ones), or try it again when they are over")
 }
 
-/// Waits until every transaction whose commit record lies before the slot's consistent point is visible to new snapshots.
+/// Waits until every transaction that committed before the slot's consistent point is visible to
+/// new snapshots.
 ///
-/// Such a transaction is in the slot's snapshot, for that is built from commit records; and it holds the lock on its number until
-/// after it has become visible to others (`ProcArrayEndTransaction` comes before the locks are released). So those to wait for are the
-/// ones that hold such a lock now and are in the slot's snapshot. Others that hold one commit later, and come out of the slot.
-/// An ordinary snapshot's list of running transactions does not tell: it says the same of both.
+/// Such a transaction is in the slot's snapshot, which is built from commit records. It also holds
+/// the lock on its id until it is visible, because `ProcArrayEndTransaction` runs before locks are
+/// released. This function therefore waits for the transactions that both hold such a lock and are
+/// in the slot's snapshot. Other lock holders commit later, so the slot yields them. An ordinary
+/// snapshot cannot distinguish the two groups, because it lists both as running.
 async fn wait_until_visible(
     env: &Env,
     dsn: &Dsn,
@@ -178,11 +186,11 @@ async fn wait_until_visible(
     wait_for_end(session, &waited, deadline, reason, show).await
 }
 
-/// Waits until every transaction that writes now, or is in commit, has ended: then all whose commit record lies before are visible. For a slot
-/// whose snapshot is not there any more.
+/// Waits for every transaction that is currently writing or committing. Afterwards, all earlier
+/// commits are visible. Use this for a slot whose snapshot no longer exists.
 ///
 /// # Errors
-/// `DeadlineExceeded`, naming who was waited for; or what the server says.
+/// `DeadlineExceeded`, naming the blocking transactions, or a server error.
 pub async fn wait_for_writers(
     session: &Session,
     deadline: Duration,
@@ -218,12 +226,12 @@ async fn wait_for_end(
     }
 }
 
-/// Which transactions a snapshot shows.
+/// The set of transactions that are visible in a snapshot.
 #[derive(Debug)]
 struct Snapshot {
-    /// The first number that it does not know.
+    /// The snapshot's `xmax`: the first transaction id that is not visible.
     end: u64,
-    /// Those before that were running.
+    /// The transactions before `end` that were still running.
     running: BTreeSet<u64>,
 }
 
@@ -244,8 +252,8 @@ impl Snapshot {
         })
     }
 
-    /// Whether a transaction that is or was just running is in it. Its number has 32 bits, and it is less than 2³¹ away from the
-    /// snapshot's end, on either side.
+    /// Whether a current or recent transaction is visible in the snapshot. `xid` has 32 bits and
+    /// must be within 2³¹ of `end`, on either side.
     fn shows(&self, xid: u32) -> bool {
         let end = u32::try_from(self.end & u64::from(u32::MAX)).unwrap_or(0);
         let distance = i64::from(i32::from_ne_bytes(xid.wrapping_sub(end).to_ne_bytes()));

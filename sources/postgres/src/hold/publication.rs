@@ -1,4 +1,4 @@
-//! The publication of a hold: the keyed relations, one by one.
+//! The publication of a hold, which lists the keyed relations individually.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,36 +7,37 @@ use crate::identifier::{literal, qualified, quote};
 use crate::layout::{Layout, Oid};
 use crate::session::{Session, name_holders};
 
-/// How many relations one statement adds: its text stays small, and each statement's locks are short.
+/// The number of relations that one statement adds. This keeps its text small and its locks short.
 const RELATIONS_PER_STATEMENT: usize = 200;
 
-/// Relations of which is kept where they could not be read.
+/// The maximum number of relations for which an unreadable page is recorded.
 const MOST_BAD_PAGES: usize = 1000;
 
-/// How often a relation is taken out by its present name, while it is renamed again and again.
+/// The maximum number of attempts to remove a relation that keeps being renamed.
 const RENAMES: usize = 5;
 
-/// A relation as a publication has it.
+/// The state of a relation in a publication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublicationState {
     /// The relation.
     pub oid: Oid,
-    /// Its schema.
+    /// The relation's schema.
     pub schema: String,
-    /// Its name.
+    /// The relation's name.
     pub name: String,
-    /// Whether changes of it can carry a key. If not, publishing it makes updates and deletes fail for the application.
+    /// Whether the relation has a usable replica identity. If not, publishing it makes the
+    /// application's updates and deletes fail.
     pub identified: bool,
-    /// Whether somebody gave it a filter of rows or a list of columns: its changes are not all there.
+    /// Whether a row filter or column list was added, which makes its changes incomplete.
     pub narrowed: bool,
-    /// Whether the role may use its schema, without which it cannot be named.
+    /// Whether the role may use the relation's schema, which it needs to name the relation.
     pub reachable: bool,
 }
 
-/// What a publication of ours has now; empty if there is none.
+/// Returns the relations in a Holdfast publication, or none if it does not exist.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn published(
     session: &Session,
     publication: &str,
@@ -69,11 +70,13 @@ pub async fn published(
         .collect())
 }
 
-/// Makes a publication have exactly the published ones of `layouts`: makes it, adds and drops relations. Idempotent.
+/// Makes a publication contain exactly the publishable relations in `layouts`. Creates it if
+/// necessary, and adds and drops relations. Idempotent.
 ///
 /// # Errors
-/// `Unavailable` if a relation stays locked (it can be tried again at once); `FailedPrecondition` if the role does not own one, or
-/// if the name is taken by a publication of another kind.
+/// `Unavailable` if a relation stays locked. The call can be retried immediately.
+/// `FailedPrecondition` if the role does not own a relation, or a different kind of publication has
+/// the name.
 pub async fn publish(
     session: &Session,
     publication: &str,
@@ -89,7 +92,8 @@ pub async fn publish(
             )
             .hint("drop it, or rename it"));
         }
-        // Partitions are relations of their own here, so changes must name them and not their root.
+        // Partitions are backed up as separate relations, so changes must name them and not their
+        // root.
         None => {
             session
                 .execute(&format!(
@@ -118,7 +122,7 @@ pub async fn publish(
     alter(session, &name, "ADD TABLE ", &missing).await
 }
 
-/// A relation in a statement.
+/// A relation as named in an `ALTER PUBLICATION` statement.
 struct PublishedTable {
     oid: u32,
     name: String,
@@ -128,7 +132,7 @@ impl PublishedTable {
     fn new(oid: Oid, schema: &str, name: &str) -> Self {
         Self {
             oid: oid.0,
-            // Tables that inherit are relations of their own.
+            // Child tables are backed up as separate relations.
             name: format!("ONLY {}", qualified(schema, name)),
         }
     }
@@ -138,7 +142,8 @@ impl PublishedTable {
     }
 }
 
-/// Drops relations, all others being `kept`. One whose schema the role may not use any more cannot be named: those that stay are named instead.
+/// Drops relations from a publication. `kept` lists all the others. A relation in a schema that the
+/// role may no longer use cannot be named, so the statement then lists the kept ones instead.
 async fn drop_tables(
     session: &Session,
     publication: &str,
@@ -156,7 +161,7 @@ async fn drop_tables(
     let kept: Vec<String> = kept.map(|state| PublishedTable::of(state).name).collect();
     let what = match kept.is_empty() {
         false => format!("TABLE {}", kept.join(", ")),
-        // Its row is written anew, by which it counts as another publication.
+        // This rewrites the publication's row, so it counts as a different publication.
         true => "(publish = 'insert, update, delete, truncate')".to_owned(),
     };
     let sql = format!("ALTER PUBLICATION {publication} SET {what}");
@@ -164,10 +169,11 @@ async fn drop_tables(
     altered.map_err(|fault| fault.context("publishing relations"))
 }
 
-/// Takes a relation out, so that the end of the backup reads it whole whatever was read of it before.
+/// Removes a relation from the publication. The end of the backup then copies it in full and
+/// ignores earlier reads.
 ///
 /// # Errors
-/// `Unavailable` if it stays locked, or gets other names all the time; what else the server says.
+/// `Unavailable` if the relation stays locked or keeps being renamed. Any other server error.
 pub(crate) async fn unpublish(
     session: &Session,
     publication: &str,
@@ -181,7 +187,7 @@ pub(crate) async fn unpublish(
             return Ok(());
         }
         match drop_tables(session, &quote(publication), &dropped, &kept).await {
-            // Another worker was faster, or it got another name: that shows now.
+            // Another worker removed it first, or it was renamed. The next iteration finds out.
             Err(fault) if fault.code == ErrorCode::NotFound => {}
             other => return other,
         }
@@ -190,18 +196,18 @@ pub(crate) async fn unpublish(
     Err(Fault::new(ErrorCode::Unavailable, what))
 }
 
-/// Whether a relation is published still by the row of `pg_publication_rel` that it had.
+/// Whether a relation is still published through the same row of `pg_publication_rel`.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(crate) async fn is_member(session: &Session, membership: Oid) -> Result<bool, Fault> {
     let sql = "SELECT EXISTS (SELECT FROM pg_catalog.pg_publication_rel WHERE oid = $1)";
     let row = session.query_one(sql, &[&membership.0]).await?;
     Ok(row.get(0))
 }
 
-/// Keeps where a relation could not be read, in the comment of the publication, for whoever reads it again: see [`take_bad_pages`]. If it fails, or two workers
-/// write at once, that costs time alone.
+/// Records a relation's unreadable page in the publication's comment, for the next reader. See
+/// [`take_bad_pages`]. A failure, or a race between two workers, only costs time.
 pub(crate) async fn note_bad_page(session: &Session, publication: &str, relation: Oid, page: u32) {
     let noting = async {
         let mut pages = bad_pages(session, publication).await?;
@@ -215,7 +221,8 @@ pub(crate) async fn note_bad_page(session: &Session, publication: &str, relation
     }
 }
 
-/// Where relations could not be read, as far as that can be told. The comment goes: it is nothing that a schema should have.
+/// Returns the recorded unreadable pages, on a best-effort basis. Removes the comment, so that it
+/// does not end up in the schema.
 pub(crate) async fn take_bad_pages(session: &Session, publication: &str) -> BTreeMap<Oid, u32> {
     let taking = async {
         let pages = bad_pages(session, publication).await?;
@@ -248,7 +255,8 @@ async fn bad_pages(session: &Session, publication: &str) -> Result<BTreeMap<Oid,
     Ok(pages.collect())
 }
 
-/// Adds or drops relations. The locks conflict with `VACUUM` and changes of the relation, not with the application's reads and writes.
+/// Adds or drops relations. The locks conflict with `VACUUM` and DDL, but not with the
+/// application's reads and writes.
 async fn alter(
     session: &Session,
     publication: &str,
@@ -267,12 +275,12 @@ async fn alter(
     Ok(())
 }
 
-/// Drops a publication; one that is not there is no error.
+/// Drops a publication if it exists.
 pub(super) async fn remove(session: &Session, publication: &str) -> Result<(), Fault> {
     let name = quote(publication);
     let sql = format!("DROP PUBLICATION IF EXISTS {name}");
     match session.execute(&sql).await {
-        // Each of its relations takes a lock, and the server has not enough of them for all at once.
+        // Each relation takes a lock, and the server cannot hold that many at once.
         Err(fault) if fault.code == ErrorCode::ResourceExhausted => {
             let present = published(session, publication).await?;
             let tables: Vec<PublishedTable> = present.iter().map(PublishedTable::of).collect();
@@ -283,7 +291,8 @@ pub(super) async fn remove(session: &Session, publication: &str) -> Result<(), F
     }
 }
 
-/// Whether there is a publication, and whether it is one of ours: named relations, partitions by themselves.
+/// Returns `None` if the publication does not exist. Otherwise returns whether it has Holdfast's
+/// form: individually listed relations, with partitions under their own names.
 pub(super) async fn kind(session: &Session, publication: &str) -> Result<Option<bool>, Fault> {
     let rows = session
         .query(
@@ -295,11 +304,12 @@ pub(super) async fn kind(session: &Session, publication: &str) -> Result<Option<
     Ok(rows.first().map(|row| row.get(0)))
 }
 
-/// Takes relations that lost their identity out of the publication, so that the application can update them again, and names
-/// them: their changes since then are not in the log, and they need a new base.
+/// Removes the relations that lost their replica identity from the publication, so that the
+/// application can update them again. Returns them, because their later changes are not in the log
+/// and they need a new base copy.
 ///
 /// # Errors
-/// What the server says.
+/// The server returns an error.
 pub async fn unpublish_unidentified(
     session: &Session,
     publication: &str,

@@ -9,50 +9,52 @@ use crate::layout::Lsn;
 use crate::replication::SystemIdentity;
 use crate::session::Session;
 
-/// Whether the log that a slot needs is there.
+/// The availability of the WAL that a slot needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WalStatus {
     /// Within `max_wal_size`.
     Reserved,
-    /// Kept for the slot beyond that.
+    /// Retained for the slot beyond `max_wal_size`.
     Extended,
-    /// About to be removed: the slot can still be saved by moving it on.
+    /// About to be removed. Advancing the slot can still save it.
     Unreserved,
     /// Removed.
     Lost,
 }
 
-/// A slot, as the server shows it.
+/// The state of a slot, as the server reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlotState {
-    /// The database it decodes.
+    /// The database that the slot decodes.
     pub database: Option<String>,
-    /// Its output plugin.
+    /// The slot's output plugin.
     pub plugin: Option<String>,
-    /// The process that uses it now.
+    /// The process that currently uses the slot.
     pub active_pid: Option<i32>,
-    /// The oldest log that it keeps.
+    /// The start of the WAL that the slot retains.
     pub restart: Lsn,
-    /// Changes of transactions that committed before are not given again.
+    /// The confirmed position. Transactions that committed before it are not returned again.
     pub confirmed: Lsn,
-    /// Bytes of log that it keeps: from `restart` to the end.
+    /// The size of the retained WAL, from `restart` to the end, in bytes.
     pub retained_bytes: u64,
-    /// Bytes that may still be written before the slot is in danger; `None` without `max_slot_wal_keep_size`.
+    /// The bytes that can still be written before the slot is at risk. `None` without
+    /// `max_slot_wal_keep_size`.
     pub safe_bytes: Option<u64>,
-    /// Whether the log is there.
+    /// Whether the required WAL is available.
     pub wal_status: WalStatus,
-    /// Why the server gave it up (16 and later), if it did.
+    /// The reason that the server invalidated the slot, if it did (version 16 and later).
     pub invalidated: Option<String>,
-    /// How many transactions ago the catalogs' rows are kept that it needs.
+    /// The age, in transactions, of the oldest catalog rows that the slot retains.
     pub catalog_age: u64,
-    /// How many transactions ago the oldest snapshot of any session is, which holds vacuum back on the server.
+    /// The age, in transactions, of the oldest snapshot of any session. That snapshot holds back
+    /// vacuum on the server.
     pub oldest_snapshot_age: u64,
 }
 
-/// A slot; `None` if it does not exist.
+/// Returns a slot's state, or `None` if it does not exist.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub async fn state(session: &Session, slot: &str) -> Result<Option<SlotState>, Fault> {
     let invalidated = match session.info().major() {
         0..=15 => "NULL::text",
@@ -102,11 +104,12 @@ pub async fn state(session: &Session, slot: &str) -> Result<Option<SlotState>, F
     }))
 }
 
-/// Sees that a slot still gives every change from `from` on: it is there, it is ours, nothing that it needs is lost, nobody else moved it, and the
-/// server is the one it was, in the same history.
+/// Checks that a slot still yields every change from `from`. The slot must exist, belong to this
+/// hold, have all its WAL, and not have been advanced externally. The server and its timeline must
+/// be unchanged.
 ///
 /// # Errors
-/// `HistoryGone` with what breaks the chain.
+/// `HistoryGone`, with the reason that the chain is broken.
 pub fn verify(
     state: Option<&SlotState>,
     database: &str,
@@ -156,10 +159,11 @@ pub fn verify(
     Ok(())
 }
 
-/// As [`verify`], of a slot as it is now.
+/// Reads the slot's current state and checks it with [`verify`].
 ///
 /// # Errors
-/// `Unavailable` if the server is a standby that has no such slot: while a primary is started anew, its address may lead there, and that passes.
+/// `Unavailable` if the server is a standby without the slot. This is transient, because a
+/// primary's address may lead to a standby while the primary restarts.
 pub(crate) async fn verify_present(
     session: &Session,
     slot: &str,
@@ -180,11 +184,12 @@ pub(crate) async fn verify_present(
     verify(state.as_ref(), database, from, then, now)
 }
 
-/// Lets the server discard what lies before `upto`. Call it when everything before is durable and committed, and never else. A position
-/// that the slot has passed already is no error.
+/// Advances a slot, which lets the server discard the WAL before `upto`. Call this only when all
+/// earlier changes are durable and committed. Succeeds if the slot is already past that position.
 ///
 /// # Errors
-/// `NotFound` without the slot, `Unavailable` while it is in use, or what else the server says.
+/// `NotFound` if the slot does not exist, `Unavailable` while it is in use, or any other server
+/// error.
 pub async fn advance(session: &Session, slot: &str, upto: Lsn) -> Result<Lsn, Fault> {
     if let Some(state) = state(session, slot).await?
         && state.confirmed >= upto
@@ -201,23 +206,23 @@ pub async fn advance(session: &Session, slot: &str, upto: Lsn) -> Result<Lsn, Fa
     parse_lsn(row.get(0))
 }
 
-/// How long moving a slot on may take: the server reads the log again from the slot's restart point.
+/// The deadline for advancing a slot. The server rereads the WAL from the slot's restart point.
 const ADVANCE_DEADLINE: std::time::Duration = std::time::Duration::from_secs(1800);
 
-/// Removes a hold: its slot, whoever uses it, and its publication. What is not there is no error.
+/// Drops a hold's slot, even if it is in use, and its publication. Succeeds if they do not exist.
 ///
 /// # Errors
-/// `Unavailable` if the slot's user does not let go; or what else the server says.
+/// `Unavailable` if the slot stays in use, or any other server error.
 pub async fn release(session: &Session, names: &HoldNames) -> Result<(), Fault> {
     drop_slot(session, &names.slot).await?;
-    // One that somebody else made is not ours to drop.
+    // Do not drop a publication that Holdfast did not create.
     if super::publication::kind(session, &names.publication).await? == Some(false) {
         return Ok(());
     }
     super::publication::remove(session, &names.publication).await
 }
 
-/// Drops a slot of ours, in use or not; one that is not there is no error.
+/// Drops a Holdfast slot if it exists, even if it is in use.
 pub(crate) async fn drop_slot(session: &Session, name: &str) -> Result<(), Fault> {
     let mut tries = 0;
     while let Some(slot) = state(session, name).await? {
@@ -229,7 +234,8 @@ pub(crate) async fn drop_slot(session: &Session, name: &str) -> Result<(), Fault
             Err(_) => {}
         }
         if let Some(pid) = slot.active_pid {
-            // A reader or maker of ours that was left behind. The role may always end its own.
+            // This is a leftover Holdfast session that reads or creates the slot. A role may always
+            // terminate its own sessions.
             let sql = "SELECT pg_catalog.pg_terminate_backend($1)";
             session.query(sql, &[&pid]).await?;
         }
@@ -239,6 +245,6 @@ pub(crate) async fn drop_slot(session: &Session, name: &str) -> Result<(), Fault
     Ok(())
 }
 
-/// How often a slot in use is tried to be dropped, and the pause between.
+/// The maximum number of retries to drop a slot that is in use. `RELEASE_PAUSE` separates them.
 const RELEASE_TRIES: u32 = 20;
 const RELEASE_PAUSE: std::time::Duration = std::time::Duration::from_millis(250);

@@ -8,19 +8,20 @@ use std::time::Duration;
 
 use super::{Blocker, HoldWait};
 
-/// A transaction that is waited for this long is noted: on a busy server there is always one for a moment.
+/// The wait after which a transaction is noted. Short waits are normal on a busy server.
 const LONG: Duration = Duration::from_secs(10);
 
-/// Transactions that are named at once.
+/// The maximum number of transactions listed at once.
 const NAMED: usize = 4;
 
-/// Shows who is waited for now, and notes once who is waited for long: waits are looked at several times a second, and last for an hour.
+/// Shows the current blockers, and adds a note for each long wait. It notes each only once, because
+/// waits are polled several times a second and can last an hour.
 #[derive(Debug)]
 pub(crate) struct WaitReporter {
     clock: Arc<dyn Clock>,
     notes: Notes,
     steps: Steps,
-    /// Transactions that are waited for: since when, and whether that was noted.
+    /// For each blocking transaction, the start of the wait and whether it was noted.
     waited: Mutex<BTreeMap<u32, (Duration, bool)>>,
 }
 
@@ -34,7 +35,7 @@ impl WaitReporter {
         }
     }
 
-    /// Who is waited for now.
+    /// Reports the current blockers.
     pub(crate) fn tell(&self, waiting: &HoldWait) {
         let (what, blockers) = match waiting {
             HoldWait::ForWriters(blockers) => ("transactions that write", blockers),
@@ -54,7 +55,7 @@ impl WaitReporter {
         }
     }
 
-    /// Those that are waited for long, each once.
+    /// Returns the blockers whose wait has become long, each only once.
     fn long<'a>(&self, blockers: &'a [Blocker]) -> impl Iterator<Item = &'a Blocker> {
         let now = self.clock.monotonic();
         let mut waited = self.waited.lock().unwrap_or_else(PoisonError::into_inner);
@@ -123,7 +124,7 @@ mod tests {
             ["had to wait for transactions that write: process 1 (role r7)"]
         );
         assert!(tell(18, &[7, 8]).is_empty());
-        // One that had gone begins anew.
+        // The wait restarts for a transaction that disappeared and came back.
         assert!(tell(18, &[7]).is_empty() && tell(19, &[7, 8]).is_empty());
         assert!(tell(28, &[7, 8]).is_empty());
         assert_eq!(tell(29, &[7, 8]).len(), 1);

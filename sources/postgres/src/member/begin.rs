@@ -1,4 +1,4 @@
-//! The beginning of a backup: the hold, and the plan.
+//! The start of a backup: placing the hold and planning.
 
 use bytes::Bytes;
 use futures::future::join;
@@ -51,7 +51,8 @@ pub(super) async fn begin(
     let report = report?;
     tool?;
     let (chosen, closed) = left_out::keep_readable(backup, chosen, &report)?;
-    // The parent was made without them too: nothing needs the log that their slots keep.
+    // The parent layer also omits these databases, so nothing needs the WAL that their slots
+    // retain.
     for database in closed.iter().filter(|it| !parents.contains_key(&it.oid)) {
         let names = member.hold_names(backup.hold, database.oid)?;
         hold::drop_slot(&session, &names.slot).await?;
@@ -64,7 +65,8 @@ pub(super) async fn begin(
     if parents.is_empty() {
         left_out::tell_unused(member, backup, &present, &chosen).await?;
     }
-    // A chain has the log, or it is over: which, is told by its hold.
+    // Only a full backup can use snapshot mode. For an incremental, the hold decides whether the
+    // chain continues.
     if parents.is_empty() && report.mode != Mode::Log {
         let identity = system(&session).await?;
         let snapshots = plan_snapshots(backup, &chosen, &report, identity, false);
@@ -97,7 +99,7 @@ pub(super) async fn begin(
     Ok(relations)
 }
 
-/// The backup with the exclusions of its chain.
+/// Returns the backup with its chain's exclusions.
 fn backup_of_chain(
     backup: &LoggedBackup,
     parents: &BTreeMap<Oid, DatabaseCatalog>,
@@ -109,7 +111,7 @@ fn backup_of_chain(
     backup
 }
 
-/// What an interrupted `DROP DATABASE` left is no database any more, and takes its room all the same.
+/// Notes the remains of an interrupted `DROP DATABASE`. They are unusable but still take up space.
 async fn tell_half_dropped(session: &Session, backup: &LoggedBackup) -> Result<(), Fault> {
     for name in half_dropped(session).await? {
         backup.notes.add(format!(
@@ -121,7 +123,7 @@ async fn tell_half_dropped(session: &Session, backup: &LoggedBackup) -> Result<(
     Ok(())
 }
 
-/// The parent layer's catalogs, by database.
+/// Decodes the parent layer's catalog files, keyed by database.
 pub(super) fn parents(backup: &LoggedBackup) -> Result<BTreeMap<Oid, DatabaseCatalog>, Fault> {
     let read = |bytes: &Bytes| {
         let catalog = DatabaseCatalog::decode(bytes)?;
@@ -152,7 +154,7 @@ fn choose(
         Target::Databases(names) => names.iter().map(String::as_str).collect(),
         Target::Tables(names) => names.iter().map(|name| name.database.as_str()).collect(),
     };
-    // One that was there at the parent's end was dropped.
+    // A missing database that the parent layer has was dropped, which is not an error.
     let known: BTreeSet<&str> = parents
         .values()
         .map(|parent| parent.facts.name.as_str())
@@ -169,7 +171,8 @@ fn choose(
     Ok(chosen.cloned().collect())
 }
 
-/// Looks whether the member can be backed up, and in which mode. Rights may have been taken away since the layer before.
+/// Checks whether the member can be backed up, and in which mode. Privileges may have been revoked
+/// since the previous layer.
 async fn look_into(
     member: &PostgresMember,
     session: &Session,
@@ -186,14 +189,14 @@ async fn look_into(
         continued,
         ..Request::default()
     };
-    // With many databases the sessions would pile up before their turn comes.
+    // With many databases, idle sessions would pile up before they are used.
     let reuse = |session| {
         if chosen.len() == 1 {
             member.idle.give_back(session);
         }
     };
     let report = preflight::check_with(&member.env, &member.dsn, session, &request, &reuse).await?;
-    // What is said of the server concerns all of it.
+    // A finding about the server affects all its databases.
     left_out::refuse(blocking(&report.findings))?;
     if backup.parent.is_empty() {
         present(backup, &report)?;
@@ -202,7 +205,7 @@ async fn look_into(
     Ok(report)
 }
 
-/// The relations of a database that the preflight has seen and the backup covers.
+/// Returns a database's relations from the preflight report that the backup covers.
 fn covered(
     backup: &LoggedBackup,
     database: &Database,
@@ -216,8 +219,9 @@ fn covered(
     relations.map(RelationSize::from).collect()
 }
 
-/// The relations that are named by themselves, and are covered whatever their names become. Partitions that come with their table are not, for they
-/// may be detached.
+/// Returns the relations that the target names directly. They stay covered if they are renamed.
+/// Partitions that are only included through their parent are not listed, because they may be
+/// detached.
 fn by_number<'a>(
     backup: &LoggedBackup,
     database: &Database,
@@ -231,7 +235,8 @@ fn by_number<'a>(
     named.map(|layout| layout.oid).collect()
 }
 
-/// The plan in snapshot mode, and where one snapshot at an exact position is all that it takes: only the end reads.
+/// Plans a backup that reads everything while it settles. This serves snapshot mode, and backups
+/// that need only one exact snapshot.
 fn plan_snapshots(
     backup: &LoggedBackup,
     chosen: &[Database],
@@ -256,7 +261,8 @@ fn plan_snapshots(
     Ok(relations)
 }
 
-/// Sees that each table that was named is there, and that a schema is not misspelt. Nothing in a whole database is no error.
+/// Checks that each named table exists and that each schema pattern matches a table, to catch
+/// misspellings. An empty database is not an error.
 fn present(backup: &LoggedBackup, report: &preflight::Report) -> Result<(), Fault> {
     let names = match &backup.target {
         Target::Tables(names) if !backup.partial => names,
@@ -285,7 +291,7 @@ fn present(backup: &LoggedBackup, report: &preflight::Report) -> Result<(), Faul
     })
 }
 
-/// The server, where it does not speak the replication protocol.
+/// Reads the server's system id and timeline without the replication protocol.
 pub(super) async fn system(session: &Session) -> Result<(u64, u32), Fault> {
     let row = session
         .query_one(
@@ -298,7 +304,8 @@ pub(super) async fn system(session: &Session) -> Result<(u64, u32), Fault> {
             u64::from_ne_bytes(row.get::<_, i64>(0).to_ne_bytes()),
             u32::try_from(row.get::<_, i32>(1)).unwrap_or_default(),
         )),
-        // A service may keep it from its users; it is of use to chains only, and there will be none.
+        // A managed service may deny access. Only chains need these values, and this backup cannot
+        // start one.
         Err(fault) if fault.code == ErrorCode::FailedPrecondition => Ok((0, 0)),
         Err(fault) => Err(fault),
     }
@@ -326,7 +333,7 @@ fn same_server(parent: &DatabaseCatalog, now: &SystemIdentity) -> Result<(), Fau
     if parent.system_id == now.system_id && parent.timeline == now.timeline {
         return Ok(());
     }
-    // The slot is not looked at before the server is the right one.
+    // `verify` checks the server's identity before the slot, so no slot is needed here.
     let then = SystemIdentity {
         system_id: parent.system_id,
         timeline: parent.timeline,
@@ -335,7 +342,7 @@ fn same_server(parent: &DatabaseCatalog, now: &SystemIdentity) -> Result<(), Fau
     hold::verify(None, &parent.facts.name, parent.end, &then, now)
 }
 
-/// Continues a chain: the hold must still be there.
+/// Continues a chain. Its hold must still exist.
 async fn go_on(
     member: &PostgresMember,
     backup: &LoggedBackup,
@@ -380,8 +387,8 @@ async fn go_on(
     Ok(vec![settling(plan, bytes)?])
 }
 
-/// Places a hold, or finds it in place, and cuts the relations that the preflight has seen. If all of them are read at the end, and nothing
-/// follows that, there is no hold.
+/// Places a hold if necessary, and splits the relations from the preflight report into spans. No
+/// hold is needed if all relations are read at the end and no incremental will follow.
 async fn start(
     member: &PostgresMember,
     backup: &LoggedBackup,
@@ -398,12 +405,13 @@ async fn start(
     let dsn = member.dsn.with_database(&database.name);
     let session = member.pooled(&database.name, Purpose::Control).await?;
     let gaps = Gaps::find(&session, backup, &database.name).await?;
-    // pg_dump comes last: what it cannot be told is said before anything is read.
+    // pg_dump runs last, so check now that it supports the exclusions, before any rows are read.
     let major = session.info().major();
     member.dump_tool_for(major, &gaps.dump_exclusions()).await?;
     seen.retain(|relation| !gaps.has(relation.layout.oid));
     if !backup.keeps_hold && with_spans(&seen, member.limits.small_relation).is_empty() {
-        // Nothing is read before the end, and nothing follows it: no changes are needed, and no hold.
+        // Everything is read at the end and no incremental follows, so neither changes nor a hold
+        // are needed.
         let system = (identity.system_id, identity.timeline);
         if report.databases.len() == 1 {
             member.idle.give_back(session);
@@ -419,7 +427,7 @@ async fn start(
     let (seen, stamps, start) = match found {
         Some(((seen, stamps), slot)) if stamps.publication.is_some() => {
             budget::check(member, &session, backup.hold, &names, Some(&backup.notes)).await?;
-            // It is not known whether its maker had waited.
+            // The process that created the slot may not have waited for visibility.
             let deadline = member.limits.hold_deadline;
             let reporter =
                 WaitReporter::new(Arc::clone(&member.env.clock), &backup.notes, &backup.steps);
@@ -478,7 +486,7 @@ async fn start(
     Ok(relations)
 }
 
-/// Whether a slot was made to its end and can be used.
+/// Whether a slot was fully created and is usable.
 fn is_ready(slot: &SlotState, database: &str) -> bool {
     slot.database.as_deref() == Some(database)
         && slot.plugin.as_deref() == Some("pgoutput")
@@ -487,8 +495,8 @@ fn is_ready(slot: &SlotState, database: &str) -> bool {
         && slot.wal_status != WalStatus::Lost
 }
 
-/// Places a hold anew. What is read in spans is published before it is looked at again; what is read whole at the end is published only if
-/// an incremental may follow.
+/// Places a new hold. Relations that are read in spans are published, and then inspected again.
+/// Relations that are copied in full at the end are only published if an incremental may follow.
 async fn place(
     member: &PostgresMember,
     backup: &LoggedBackup,
@@ -509,7 +517,8 @@ async fn place(
         hold::publish(session, &names.publication, &published(&seen))
             .await
             .map_err(moving)?;
-        // After they were published, and before the slot: what is seen now holds from its beginning on.
+        // This runs after publishing and before the slot is created, so the state is valid from the
+        // slot's start.
         (seen, stamps) = look(session, backup, &dsn.database, names).await?;
     }
     let deadline = member.limits.hold_deadline;
@@ -527,7 +536,7 @@ async fn place(
     Ok((seen, stamps, placed.start))
 }
 
-/// A relation was dropped or renamed while it was published.
+/// Makes the error retryable if a relation was dropped or renamed while it was being published.
 fn moving(fault: Fault) -> Fault {
     match fault.code {
         ErrorCode::NotFound | ErrorCode::AlreadyExists => Fault {
@@ -538,7 +547,7 @@ fn moving(fault: Fault) -> Fault {
     }
 }
 
-/// The covered relations that are not left out, and how they stand, at one moment.
+/// Reads the covered relations that are not left out, with their stamps, under one snapshot.
 async fn look(
     session: &Session,
     backup: &LoggedBackup,
@@ -558,7 +567,7 @@ async fn look(
     Ok((left.map(RelationSize::from).collect(), stamps))
 }
 
-/// The settling relation of a database, which reads about so many bytes.
+/// Builds a database's settling relation, which reads about `bytes` bytes.
 fn settling(plan: DatabasePlan, bytes: u64) -> Result<LoggedRelation, Fault> {
     let start = plan.log.as_ref().map_or(0, |log| log.start.0);
     Ok(LoggedRelation {

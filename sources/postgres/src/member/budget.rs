@@ -1,8 +1,10 @@
-//! How much log a hold may keep on the server's disk.
+//! Limits the WAL that a hold may retain on the server's disk.
 //!
-//! A slot that nobody moves on fills the disk and stops the application. So a hold has a budget: most of what the server itself allows a slot
-//! (`max_slot_wal_keep_size`), so that a chain ends in good order before the server breaks it, or [`DEFAULT_BUDGET`] where the server sets
-//! no limit; or what [`super::Limits::wal_budget`] says. Beyond it the hold is given up: the disk is the application's.
+//! A slot that never advances fills the disk and stops the application, so each hold has a budget.
+//! By default it is most of `max_slot_wal_keep_size`, so that the chain ends cleanly before the
+//! server breaks it. If the server sets no limit, it is [`DEFAULT_BUDGET`].
+//! [`super::Limits::wal_budget`] overrides both. A hold that exceeds its budget is dropped, because
+//! the application has priority on the disk.
 
 use holdfast_source::Notes;
 use holdfast_types::{ErrorCode, Fault, HoldId};
@@ -14,28 +16,30 @@ use super::{PostgresMember, holds};
 use crate::hold::{self, HoldNames};
 use crate::session::Session;
 
-/// The budget where neither the server nor the operator sets one. A disk for a database of some size has that much, and a day of most
-/// applications' log fits in.
+/// The budget in bytes if neither the server nor the operator sets one. The disk of a sizeable
+/// database has this much space, and it fits a day of WAL for most applications.
 pub const DEFAULT_BUDGET: u64 = 64 << 30;
 
-/// Of what the server allows a slot, the part that is used: it looks only at checkpoints.
+/// The fraction of the server's limit that is used as the budget. The server only checks its limit
+/// at checkpoints.
 const OF_THE_SERVERS: (u64, u64) = (9, 10);
 
-/// Percent of the budget from which on the log is warned of, and after how many more again.
+/// The percentage of the budget at which the first warning is issued. Another follows every
+/// `WARN_STEP` points.
 const WARN_AT: u64 = 80;
 const WARN_STEP: u64 = 5;
 
-/// How long one look is good for while parts are read.
+/// The minimum interval between two checks while parts are read.
 const GOOD_FOR: Duration = Duration::from_secs(10);
 
-/// Slots that are remembered.
+/// The maximum number of slots whose last check is remembered.
 const REMEMBERED: usize = 1024;
 
 /// The last check of a slot.
 #[derive(Debug, Clone, Copy, Default)]
 struct SlotCheck {
     at: Duration,
-    /// The step that was last warned of.
+    /// The last step for which a warning was issued.
     warned: u64,
 }
 
@@ -51,7 +55,7 @@ impl SlotChecks {
             .is_some_and(|look| now.saturating_sub(look.at) < GOOD_FOR)
     }
 
-    /// Notes a look; `true` if that much was not warned of yet.
+    /// Records a check. Returns `true` if the usage has reached a new warning step.
     fn note(&self, slot: &str, now: Duration, percent: u64) -> bool {
         let mut looks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if looks.len() >= REMEMBERED {
@@ -69,7 +73,7 @@ impl SlotChecks {
     }
 }
 
-/// As [`check`], but not again for a while.
+/// Like [`check`], but does nothing if the slot was checked recently.
 pub(super) async fn check_now_and_then(
     member: &PostgresMember,
     session: &Session,
@@ -84,11 +88,13 @@ pub(super) async fn check_now_and_then(
     }
 }
 
-/// Looks at what a hold keeps. Beyond the budget all of the hold is released: its slots keep the same log. The session is for control, or
-/// between transactions. A job's is noted with the job from [`WARN_AT`] percent on; what no job uses is warned of in the log.
+/// Checks the WAL that a hold retains. If it exceeds the budget, releases the whole hold, because
+/// all its slots retain the same WAL. `session` must be a control session, or between transactions.
+///
+/// From [`WARN_AT`] percent, adds a warning to the job's notes, or logs it if no job uses the hold.
 ///
 /// # Errors
-/// `HistoryGone` if it was; what the server says.
+/// `HistoryGone` if the hold was released, or a server error.
 pub(super) async fn check(
     member: &PostgresMember,
     session: &Session,
@@ -97,7 +103,7 @@ pub(super) async fn check(
     notes: Option<&Notes>,
 ) -> Result<(), Fault> {
     let Some(state) = hold::state(session, &names.slot).await? else {
-        // Whoever needs it will say so.
+        // The code that needs the slot reports that it is missing.
         return Ok(());
     };
     let budget = budget(member, session).await?;
@@ -111,7 +117,8 @@ pub(super) async fn check(
         }
         return Ok(());
     }
-    // Not noted as a look: if this is interrupted, the hold is still there, and must be found again at once.
+    // Do not record this check. If the release is interrupted, the next call must find the hold
+    // again immediately.
     holds::release(member, hold).await?;
     Err(Fault::new(
         ErrorCode::HistoryGone,
@@ -136,7 +143,7 @@ fn warn(slot: &str, percent: u64, budget: u64, notes: Option<&Notes>) {
     }
 }
 
-/// Bytes of log that a hold may keep.
+/// Returns the bytes of WAL that a hold may retain.
 pub(super) async fn budget(member: &PostgresMember, session: &Session) -> Result<u64, Fault> {
     if let Some(budget) = member.limits.wal_budget {
         return Ok(budget);

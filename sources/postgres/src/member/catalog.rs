@@ -1,6 +1,8 @@
-//! What a layer of a member says of one of its databases: all that a restore, or the next backup of the chain, needs to know.
+//! The catalog file, which describes one database in a layer. It has everything that a restore or
+//! the chain's next backup needs.
 //!
-//! A catalog is one object of JSON. Its version only grows, and every version that was ever written can be read.
+//! A catalog file is one JSON object. Its version only increases, and every version ever written
+//! stays readable.
 
 use bytes::Bytes;
 use holdfast_types::{
@@ -20,55 +22,66 @@ use crate::layout::{DefinitionReason, Handling, Layout, Lsn, Oid};
 use crate::restore::MaterializedView;
 use crate::schema::{PG_CLASS, application_path};
 
-/// The newest version: relations may share objects.
+/// The newest version, in which relations may share objects.
 pub const VERSION: u32 = 2;
 
-/// The version without [`Content::Shared`], which older releases read too. It is written where it says everything.
+/// The version without [`Content::Shared`], which older releases can also read. It is written
+/// whenever it suffices.
 const WITHOUT_SHARED: u32 = 1;
 
 /// One database in one layer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DatabaseCatalog {
-    /// The version of the form: [`DatabaseCatalog::encode`] sets it.
+    /// The format version, set by [`DatabaseCatalog::encode`].
     pub version: u32,
-    /// The cluster's own number.
+    /// The PostgreSQL cluster's system identifier.
     pub system_id: u64,
-    /// Its timeline.
+    /// The cluster's timeline.
     pub timeline: u32,
     /// `server_version_num`.
     pub server_version: u32,
-    /// The database's object id: with it the name is the same database still.
+    /// The database's OID, which shows whether a name still refers to the same database.
     pub database: Oid,
-    /// How the database was made.
+    /// The database's properties.
     pub facts: DatabaseFacts,
-    /// How the log of it is kept; `None` in snapshot mode, after which no incremental can follow.
+    /// The hold that retains the database's WAL. `None` in snapshot mode, which no incremental can
+    /// follow.
     pub hold: Option<HoldState>,
-    /// Where the window of changes begins, inclusive: the hold's start, or the parent's [`Self::end`].
+    /// The inclusive start of the change window: the hold's start LSN, or the parent's
+    /// [`Self::end`].
     pub start: Lsn,
-    /// Where it ends, exclusive: F. In snapshot mode an upper bound.
+    /// The exclusive end of the window: the final snapshot's LSN. In snapshot mode, this is only an
+    /// upper bound.
     pub end: Lsn,
-    /// By the server's clock: what was committed until then is in the layer, and of relations with changes nothing that was committed later.
-    /// It is the time just before F was begun to be taken, or the latest commit in the window if that is later: read after F, it would
-    /// claim commits between the two, which are not in the layer.
+    /// The end time, by the server's clock. The layer has everything committed until then and, for
+    /// relations with changes, nothing later.
+    ///
+    /// It is the time just before the final snapshot was requested, or the window's latest commit
+    /// time if that is later. A time read after the snapshot would cover commits that are not in
+    /// the layer.
     pub ended_at: Timestamp,
-    /// Whether an older layer of the chain comes before this one.
+    /// Whether this layer continues an older layer of the chain.
     pub continues: bool,
-    /// Whether [`Self::versions`] holds every change of the window, so that each commit in it can be restored.
+    /// Whether [`Self::versions`] has every change in the window, so that any commit in it can be
+    /// restored.
     pub history: bool,
-    /// The relations as of F, those without rows included.
+    /// The relations in the final snapshot, including those without rows.
     pub relations: Vec<RelationEntry>,
-    /// Row objects: for each row that changed in the window what became of it as of F, whole. See [`super::rows`].
+    /// The row objects with the complete final state of each row that changed in the window. See
+    /// [`super::rows`].
     pub rows: Vec<String>,
-    /// Row objects that small relations share: the key of a row is its relation's object id and its number there.
+    /// The row objects that small relations share. A row's key is its relation's OID and its index
+    /// in that relation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared: Vec<String>,
-    /// Row objects: with history every version in the window, values that were left unchanged missing. See [`super::rows`].
+    /// With history, the row objects with every version in the window. They omit unchanged values.
+    /// See [`super::rows`].
     pub versions: Vec<String>,
     /// With history, every truncation in the window, by relation and position.
     pub truncations: Vec<(Oid, ChangePosition)>,
-    /// When the transactions of the window were committed, with history.
+    /// With history, the commit times of the window's transactions.
     pub commit_times: Vec<CommitTimes>,
-    /// The object that pg_dump made of the schema (`-Fc`).
+    /// The object with the schema archive from pg_dump (`-Fc`).
     pub schema: String,
     /// The object with the server's [`crate::globals::Globals`], as JSON.
     pub globals: String,
@@ -76,67 +89,73 @@ pub struct DatabaseCatalog {
     pub sequences: String,
     /// Materialised views.
     pub matviews: Vec<MaterializedView>,
-    /// Large objects, all of them in every layer.
+    /// The large objects. Every layer contains all of them.
     pub large_objects: LargeObjectParts,
-    /// Each partition, and the table that it is attached to; none in layers that were made before this was kept.
+    /// Each partition and its parent table. Empty in layers from releases that did not record this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<(Oid, Oid)>,
-    /// What expressions use that PostgreSQL's text of them may not name; `None` in layers that were made before this was kept.
+    /// The operators and functions that expressions use, which their PostgreSQL text may not name.
+    /// `None` in layers from releases that did not record this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expressions: Option<Vec<Expression>>,
-    /// What of the database is not in the layer though it was covered.
+    /// The objects that the target covers but the layer omits.
     #[serde(default, skip_serializing_if = "Omissions::is_nothing")]
     pub left_out: Omissions,
-    /// What tells whether definitions stood still since the layer before. Missing in snapshot mode, and in layers of older versions.
+    /// The state that shows whether definitions changed since the previous layer. Absent in
+    /// snapshot mode and in layers from older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub definitions: Option<DefinitionState>,
 }
 
-/// How a chain keeps the log of a database.
+/// The hold through which a chain retains a database's WAL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldState {
-    /// Slot and publication.
+    /// The names of the slot and the publication.
     pub names: HoldNames,
-    /// Which publication it is.
+    /// The publication's identity.
     pub publication: PublicationMark,
 }
 
-/// A publication with these numbers was not changed in between: object id, and the transaction that wrote its row.
+/// Identifies one version of a publication by its OID and the transaction that wrote its row. Equal
+/// marks mean that it did not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicationMark {
-    /// Its object id.
+    /// The publication's OID.
     pub oid: Oid,
-    /// 32 bits of the transaction.
+    /// The low 32 bits of the transaction id.
     pub xid: u32,
 }
 
 /// One relation in one layer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RelationEntry {
-    /// Its form and names as of F.
+    /// The relation's layout in the final snapshot.
     pub layout: Layout,
-    /// What its rows are made of.
+    /// The source of the relation's rows.
     pub content: Content,
-    /// The last truncation in the window. Older rows than that (of the base, of older layers) are gone.
+    /// The last truncation in the window. It removes all older rows, from the base copy and from
+    /// older layers.
     pub truncated: Option<ChangePosition>,
-    /// What tells whether the next window of changes is complete.
+    /// The stamp that shows whether the next window's changes are complete.
     pub standing: RelationStamp,
-    /// Rows, where they were counted.
+    /// The number of rows, if they were counted.
     pub rows: Option<u64>,
-    /// Their sum ([`crate::fingerprint::RowForms`]), where it was made.
+    /// The sum of the rows ([`crate::fingerprint::RowForms`]), if it was computed.
     pub sum: Option<RowSum>,
-    /// Its rows in [`DatabaseCatalog::rows`]; `None` in layers that were made before they were counted. Without any, none of its rows changed in the
-    /// window, but for those that a truncation took.
+    /// The size of the relation's rows in [`DatabaseCatalog::rows`]. Zero rows means that none
+    /// changed in the window, except through a truncation. `None` in layers from releases that did
+    /// not count them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changes: Option<HeldRows>,
-    /// Whether it is covered only as a partition of a table that is. Then it leaves the chain when it is detached; everything else stays, whatever its name
-    /// becomes.
+    /// Whether the relation is only covered as a partition of a covered table. If so, it leaves the
+    /// chain when it is detached. All other relations stay, even if they are renamed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub comes_along: bool,
 }
 
 impl RelationEntry {
-    /// What the layer has of it in objects of its database; `None` if that is nothing, or was not counted.
+    /// Returns the size of the relation's rows in the database's own objects, or `None` if that is
+    /// zero or was not counted.
     fn held(&self) -> Option<HeldRows> {
         let whole = self.sum.filter(|_| self.content.is_whole());
         let whole = whole
@@ -151,31 +170,35 @@ impl RelationEntry {
     }
 }
 
-/// What the rows of a relation are made of, as of F.
+/// The source of a relation's rows as of the final snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Content {
-    /// No rows are kept.
+    /// No rows are stored.
     Definition,
-    /// The tuple objects that this layer's spans of the relation wrote (by [`relation_id`]), without the rows whose key is in
-    /// [`DatabaseCatalog::rows`], and none if it was truncated; and those of that which are not deleted.
+    /// The tuple objects that the relation's spans wrote in this layer (by [`relation_id`]), with
+    /// the changes in [`DatabaseCatalog::rows`] applied. If the relation was truncated, only the
+    /// changes count.
     Base,
-    /// What it was at the end of the layer before, in the same way. It was not rewritten since.
+    /// The rows at the end of the previous layer, with the changes applied in the same way. The
+    /// relation was not rewritten since.
     Continued,
-    /// These tuple objects, in the place of all that is older. With history its states inside the window are not there.
+    /// A full copy in tuple objects, which replaces all older data. Even with history, states
+    /// inside the window are not available.
     Whole {
-        /// Their names, none for an empty relation.
+        /// The object names. Empty if the relation has no rows.
         objects: Vec<String>,
     },
-    /// The rows of this relation in an object that it shares with others, in the place of all that is older, as with [`Self::Whole`].
+    /// A full copy in an object shared with other relations. Like [`Self::Whole`], it replaces all
+    /// older data.
     Shared {
-        /// The object's place in [`DatabaseCatalog::shared`].
+        /// The object's index in [`DatabaseCatalog::shared`].
         object: usize,
     },
 }
 
 impl Content {
-    /// Whether the layer has all rows as of F, whatever older layers hold.
+    /// Whether the layer has a full copy that does not depend on older layers.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         matches!(self, Self::Whole { .. } | Self::Shared { .. })
@@ -186,18 +209,20 @@ impl Content {
 /// end of a window, its changes may be incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RelationStamp {
-    /// The object id of its row in `pg_publication_rel`: it was published without a break if that is the same.
+    /// The OID of the relation's row in `pg_publication_rel`. If it is unchanged, the relation was
+    /// published continuously.
     pub membership: Option<Oid>,
-    /// A digest of which transactions wrote the catalog rows of its columns, and of what their types are made of.
+    /// A digest of the transactions that wrote the columns' catalog rows, and of the structure of
+    /// their types.
     pub columns: String,
-    /// The labels of enums among those types, by object id: which transaction wrote each. A new label changes no row that is there, another
-    /// name of an old one does.
+    /// The enum labels in those types, by OID, each with the transaction that wrote it. A new label
+    /// does not affect existing rows, but renaming one does.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
 }
 
 impl RelationStamp {
-    /// Whether values read since `then` and now have the same form.
+    /// Whether values that were read since `then` have the same format as current ones.
     #[must_use]
     pub fn has_form_of(&self, then: &Self) -> bool {
         let is_same = |(label, xid): (&String, &String)| self.labels.get(label) == Some(xid);
@@ -205,39 +230,39 @@ impl RelationStamp {
     }
 }
 
-/// Commit times of a part of the window: an object of [`COMMIT_TIME_BYTES`] each, by position: the LSN of the commit record (u64 BE) and
-/// microseconds since 1970 (u64 BE).
+/// The commit times for part of the window. The object has entries of [`COMMIT_TIME_BYTES`], sorted
+/// by position: the commit record's LSN (u64 BE) and microseconds since 1970 (u64 BE).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitTimes {
-    /// The object.
+    /// The object's name.
     pub object: String,
-    /// The first commit in it.
+    /// The LSN of the first commit in the object.
     pub first: Lsn,
-    /// The last one.
+    /// The LSN of the last commit in the object.
     pub last: Lsn,
-    /// The latest time in it. Times are not in the order of commits.
+    /// The latest commit time in the object. Times do not follow commit order.
     pub latest: Timestamp,
 }
 
-/// Bytes of one entry of [`CommitTimes`].
+/// The size of one [`CommitTimes`] entry, in bytes.
 pub const COMMIT_TIME_BYTES: usize = 16;
 
-/// Where large objects are.
+/// The objects that store a database's large objects.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LargeObjectParts {
-    /// How many there are.
+    /// The number of large objects.
     pub count: u64,
-    /// Objects with lists of [`crate::large_objects::LargeObject`] as JSON, in order of number.
+    /// The objects with JSON lists of [`crate::large_objects::LargeObject`], sorted by OID.
     pub descriptions: Vec<String>,
-    /// Tuple objects of three columns: number (u32 BE), offset (u64 BE) and bytes, in that order.
+    /// The tuple objects with the data, in three columns: OID (u32 BE), offset (u64 BE) and bytes.
     pub chunks: Vec<String>,
 }
 
 impl DatabaseCatalog {
-    /// Writes it, in the oldest version that can say it.
+    /// Encodes the catalog in the oldest version that can represent it.
     ///
     /// # Errors
-    /// [`ErrorCode::Internal`] if it has no form in JSON.
+    /// [`ErrorCode::Internal`] if it cannot be serialised as JSON.
     pub fn encode(&mut self) -> Result<Bytes, Fault> {
         self.version = match self.shared.is_empty() {
             true => WITHOUT_SHARED,
@@ -246,10 +271,11 @@ impl DatabaseCatalog {
         to_json(self)
     }
 
-    /// Reads one of any version.
+    /// Decodes a catalog of any version.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if it is none; [`ErrorCode::Unsupported`] if a newer Holdfast wrote it.
+    /// [`ErrorCode::Corrupted`] if it is malformed. [`ErrorCode::Unsupported`] if a newer release
+    /// wrote it.
     pub fn decode(bytes: &[u8]) -> Result<Self, Fault> {
         /// The field that every version of a catalog has.
         #[derive(Deserialize)]
@@ -270,7 +296,7 @@ impl DatabaseCatalog {
         from_json(bytes)
     }
 
-    /// Notes how many changed rows each relation has.
+    /// Records the number of changed rows for each relation.
     pub(super) fn count_changes(&mut self, changes: &BTreeMap<Oid, HeldRows>) {
         for entry in &mut self.relations {
             let own = changes.get(&entry.layout.oid);
@@ -284,7 +310,8 @@ impl DatabaseCatalog {
         self.relations.iter().find(|entry| entry.layout.oid == oid)
     }
 
-    /// The search path under which functions of a relation run; `None` if it has only PostgreSQL's own.
+    /// Returns the search path for the functions that a relation uses, or `None` if it uses only
+    /// built-in ones.
     #[must_use]
     pub fn running_path(&self, relation: Oid) -> Option<String> {
         let mut expressions = self.expressions.iter().flatten();
@@ -293,13 +320,13 @@ impl DatabaseCatalog {
         Some(join_paths(paths, []))
     }
 
-    /// The number of one of its relations in a backup.
+    /// Returns the backup's id for one of the database's relations.
     #[must_use]
     pub fn relation_id(&self, oid: Oid) -> RelationId {
         relation_id(self.database, oid)
     }
 
-    /// Where it ended, as the ledger counts.
+    /// Returns the layer's end in the ledger's terms.
     #[must_use]
     pub fn settled(&self) -> MemberEnd {
         MemberEnd {
@@ -308,7 +335,8 @@ impl DatabaseCatalog {
         }
     }
 
-    /// What the layer holds of the database, which goes by this name. Of the relations that `go_on` older layers have rows that count.
+    /// Describes the layer's contents for the database `name`. `goes_on` selects the relations
+    /// whose rows in older layers are still valid.
     pub(super) fn settled_as(
         &self,
         name: &str,
@@ -322,7 +350,7 @@ impl DatabaseCatalog {
             dropped_at: None,
             definition: held.map(HeldRows::definition).unwrap_or_default(),
         };
-        // A partitioned table has no rows of its own, and is restored by its name all the same.
+        // A partitioned table has no rows of its own, but can still be restored by name.
         let partitioned = Handling::Definition(DefinitionReason::Partitioned);
         let tables = self.relations.iter().filter(|entry| {
             entry.content != Content::Definition || entry.layout.handling == partitioned
@@ -349,17 +377,17 @@ impl DatabaseCatalog {
     }
 }
 
-/// The partitions of a database, by the relation that they are attached to.
+/// A database's partitions, grouped by parent.
 #[derive(Debug)]
 pub struct Partitions<'a> {
     attached: BTreeMap<Oid, Vec<Oid>>,
     entries: BTreeMap<Oid, &'a RelationEntry>,
-    /// Names of tables that could not be read.
+    /// The names of the tables that could not be read.
     unread: BTreeMap<Oid, &'a str>,
 }
 
 impl<'a> Partitions<'a> {
-    /// All that a layer has.
+    /// Indexes all partitions in a layer.
     #[must_use]
     pub fn new(catalog: &'a DatabaseCatalog) -> Self {
         let mut attached: BTreeMap<Oid, Vec<Oid>> = BTreeMap::new();
@@ -375,7 +403,7 @@ impl<'a> Partitions<'a> {
         }
     }
 
-    /// Those of a relation, and theirs.
+    /// Returns a relation's partitions at all levels.
     #[must_use]
     pub fn of(&self, relation: Oid) -> Vec<&'a RelationEntry> {
         let partitions = self.ids(relation).into_iter();
@@ -384,7 +412,8 @@ impl<'a> Partitions<'a> {
             .collect()
     }
 
-    /// Names of those that the layer was made without, because they could not be read.
+    /// Returns the names of a relation's partitions that the layer omits because they could not be
+    /// read.
     #[must_use]
     pub fn unread(&self, relation: Oid) -> Vec<&'a str> {
         let partitions = self.ids(relation).into_iter();
@@ -405,8 +434,8 @@ impl<'a> Partitions<'a> {
     }
 }
 
-/// What stands where the catalog would, in a layer that is made without a database. Nobody asks for it; older releases do, and say that they do not know its
-/// version.
+/// Returns the placeholder catalog file for a database that the layer omits. Current releases never
+/// read it. Older ones do, and report an unknown version.
 pub(super) fn no_catalog() -> Bytes {
     format!("{{\"version\":{}}}", VERSION + 1).into()
 }
@@ -419,20 +448,22 @@ pub(super) fn table_name(database: &str, layout: &Layout) -> TableName {
     }
 }
 
-/// The number of a relation in a backup; that of the database itself, and of its settling span, with [`Oid`] zero.
+/// Returns a relation's id in a backup. [`Oid`] zero stands for the database itself and its
+/// settling span.
 #[must_use]
 pub fn relation_id(database: Oid, relation: Oid) -> RelationId {
     RelationId(u64::from(database.0) << 32 | u64::from(relation.0))
 }
 
-/// The database and the relation of a number.
+/// Splits a relation id into the OIDs of the database and the relation.
 #[must_use]
 pub fn split_relation_id(id: RelationId) -> (Oid, Oid) {
     let half = |number: u64| Oid(u32::try_from(number & u64::from(u32::MAX)).unwrap_or_default());
     (half(id.0 >> 32), half(id.0))
 }
 
-/// The last position before an exclusive end: a commit record may lie exactly there, and belongs to what follows.
+/// Returns the last position before an exclusive end. A commit record exactly at `end` belongs to
+/// the next window.
 #[must_use]
 pub fn last_before(end: Lsn) -> Position {
     Position::Lsn(holdfast_types::Lsn {
@@ -441,10 +472,10 @@ pub fn last_before(end: Lsn) -> Position {
     })
 }
 
-/// The exclusive end after a position, so that nothing of its transaction's later changes is behind it.
+/// Converts a position to an exclusive end that includes none of its transaction's later changes.
 ///
 /// # Errors
-/// [`ErrorCode::InvalidArgument`] for the position of another kind of source.
+/// [`ErrorCode::InvalidArgument`] if the position belongs to another kind of source.
 pub fn end_after(position: Position) -> Result<Lsn, Fault> {
     match position {
         Position::Lsn(at) if at.ordinal == u32::MAX => Ok(Lsn(at.lsn.saturating_add(1))),
@@ -456,7 +487,7 @@ pub fn end_after(position: Position) -> Result<Lsn, Fault> {
     }
 }
 
-/// Writes something of ours as JSON.
+/// Encodes a value as JSON.
 pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Fault> {
     match serde_json::to_vec(value) {
         Ok(bytes) => Ok(bytes.into()),
@@ -467,7 +498,7 @@ pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Fault> {
     }
 }
 
-/// Reads something of ours from JSON. The error never repeats the content.
+/// Decodes a value from JSON. The error never quotes the content.
 pub(crate) fn from_json<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, Fault> {
     serde_json::from_slice(bytes).map_err(|error| {
         Fault::new(

@@ -1,4 +1,4 @@
-//! What a member's server says of how it would be backed up, in the words that all sources share.
+//! Converts a server's preflight report to the check format that all sources share.
 
 use holdfast_source::{CheckFinding, CheckLevel, DatabaseSize, MemberCheck};
 use holdfast_types::Fault;
@@ -8,7 +8,8 @@ use crate::layout::{Handling, WholeReason};
 use crate::preflight::{self, Mode, Report, Request, Severity};
 use crate::session::{Purpose, Session};
 
-/// Relations of a database that are named though there is nothing to say of them; the others are counted.
+/// The maximum number of relations without findings that are listed per database. The rest are only
+/// counted.
 const FINE_NAMED: usize = 1000;
 
 /// See [`holdfast_source::LoggedSource::check`].
@@ -65,7 +66,7 @@ fn size(database: &preflight::DatabaseReport) -> DatabaseSize {
     }
 }
 
-/// Looks for pg_dump on this worker.
+/// Checks that this worker has a working pg_dump.
 async fn tool(member: &PostgresMember, major: u32) -> Result<CheckFinding, Fault> {
     let (level, what, remedy) = match member.tried_dump_tool(major).await {
         Ok(tool) => (

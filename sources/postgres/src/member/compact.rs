@@ -1,7 +1,8 @@
-//! Compacting: a database's layers become one, and the server is not asked.
+//! Compaction, which merges a database's layers into one without contacting the server.
 //!
-//! Of each relation the rows that changed are folded over all layers, as a restore does, and written as one layer's changes. A relation that one of the
-//! layers has whole is written whole again, as it was at the end. Everything else, the schema first of all, is that of the last layer.
+//! Each relation's changed rows are folded across all layers, as in a restore, and written as one
+//! layer's changes. If one of the layers has a full copy of a relation, its final state is written
+//! in full. Everything else, including the schema, comes from the last layer.
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
@@ -28,10 +29,10 @@ use crate::key::Key;
 use crate::layout::{Layout, Oid};
 use crate::tuple::Tuple;
 
-/// Bytes of changed rows that are handed on at once.
+/// The size of one block of changed rows, in bytes.
 const BLOCK: usize = 1 << 20;
 
-/// Columns of chunks of large objects.
+/// The number of columns in a large object chunk.
 const CHUNK_COLUMNS: u16 = 3;
 
 /// See [`holdfast_source::LoggedSource::compact`].
@@ -43,7 +44,7 @@ pub(super) async fn compact(
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
     if let Some(position) = database.dropped_at {
-        // The last layer was made without it, and so is this one, which ends at the same place.
+        // The last layer omits this database, so the merged layer does too, with the same end.
         layer_writer.catalog(no_catalog()).await?;
         layer_writer.advance(None, ByteCount(0)).await?;
         let at = Hlc::ZERO;
@@ -94,15 +95,16 @@ pub(super) async fn compact(
     )
 }
 
-/// A relation whose changes count.
+/// A relation whose changes must be merged.
 struct MergedRelation {
     layout: Arc<Layout>,
     lineage: Lineage,
-    /// Whether all of its rows are written, and not only those that changed: a layer has it from its beginning.
+    /// Whether all rows are written, and not only the changed ones, because one of the layers has
+    /// the relation's base.
     is_rebuilt: bool,
 }
 
-/// The relations with changes. Those that the last layer has whole have none.
+/// Returns the relations with changes to merge. Those that the last layer has in full have none.
 fn lineages(layers: &[LayerCatalog]) -> Result<BTreeMap<Oid, MergedRelation>, Fault> {
     let newest = newest(layers)?;
     let mut made = BTreeMap::new();
@@ -115,7 +117,8 @@ fn lineages(layers: &[LayerCatalog]) -> Result<BTreeMap<Oid, MergedRelation>, Fa
         let oldest = oldest.and_then(|layer| layer.relation(entry.layout.oid));
         let goes_on = match lineage.base {
             Base::Before => true,
-            // Emptied by a truncation, of which a layer that continues another tells.
+            // The relation was truncated. It continues if the truncating layer continues an earlier
+            // one.
             Base::Nothing => oldest.is_some_and(|entry| entry.content == Content::Continued),
             Base::Spans(_) | Base::Named(..) | Base::Shared(..) => false,
         };
@@ -140,12 +143,12 @@ struct LayerMerge<'a> {
     lineages: BTreeMap<Oid, MergedRelation>,
     layer_reader: &'a dyn LayerReader,
     part_size: u64,
-    /// The most bytes of a relation that shares an object with others.
+    /// The maximum size of a relation that shares an object with others, in bytes.
     small_bytes: u64,
 }
 
 impl LayerMerge<'_> {
-    /// What became of each row that changed, deletions included.
+    /// Folds the layers' changed rows, including deletions.
     async fn fold(&self, scratch: &ScratchDir, memory: usize) -> Result<NetChanges, Fault> {
         let own = scratch.clone();
         let new = move || {
@@ -186,7 +189,8 @@ impl LayerMerge<'_> {
         self.env.blocking(move || fold.finish()).await
     }
 
-    /// The catalog of the last layer, reaching back to where the first one began. It has no objects yet but those of relations that are copied.
+    /// Builds the merged catalog from the last layer's, with the first layer's start. So far it
+    /// names only the objects of relations that will be copied.
     fn catalog(&self) -> Result<DatabaseCatalog, Fault> {
         let newest = &newest(self.layers)?.catalog;
         let oldest = self.layers.first().map_or(newest, |layer| &layer.catalog);
@@ -215,7 +219,7 @@ impl LayerMerge<'_> {
         })
     }
 
-    /// Writes the relations that are whole as they are at the end; gives their bytes.
+    /// Writes the final state of each relation that is stored in full. Returns the bytes written.
     async fn rewrite(
         &self,
         rows: FoldedRows,
@@ -230,7 +234,7 @@ impl LayerMerge<'_> {
         let touched = Arc::new(Mutex::new(touched));
         let changed = Arc::new(Mutex::new(ChangedRows { rows, ahead: None }));
         let mut entries: Vec<_> = catalog.relations.iter_mut().collect();
-        // In the order of the changed rows, which are read once.
+        // Follow the order of the changed rows, which are read only once.
         entries.sort_by_key(|entry| entry.layout.oid);
         for entry in entries {
             let Content::Whole { objects } = &mut entry.content else {
@@ -272,14 +276,14 @@ impl LayerMerge<'_> {
                 objects.extend(name);
                 bytes += more;
             }
-            // They were counted as of another moment, if at all.
+            // Any existing counts refer to an earlier state.
             (entry.rows, entry.sum) = (None, None);
         }
         catalog.shared = shared.finish(layer_writer).await?;
         Ok(bytes)
     }
 
-    /// The rows of a relation as they are at the end: those of its base that did not change, and those that did.
+    /// Streams a relation's final rows: the unchanged base rows, then the changed rows.
     async fn final_rows(
         &self,
         made: &MergedRelation,
@@ -306,7 +310,8 @@ impl LayerMerge<'_> {
         Ok(base.chain(changed).boxed())
     }
 
-    /// Copies the objects that relations of the last layer share, which are its own alone; gives their bytes.
+    /// Copies the last layer's shared objects, which do not depend on other layers. Returns the
+    /// bytes copied.
     async fn copy_shared(
         &self,
         last: usize,
@@ -327,7 +332,7 @@ impl LayerMerge<'_> {
         Ok(bytes)
     }
 
-    /// Copies objects of rows as they are; gives their new names, and their bytes.
+    /// Copies tuple objects unchanged. Returns their new names and the bytes copied.
     async fn copy(
         &self,
         layer: usize,
@@ -348,7 +353,8 @@ impl LayerMerge<'_> {
         Ok((copied, bytes))
     }
 
-    /// Copies what is neither a row nor a relation: schema, globals, sequences, large objects. Gives the bytes of the latter.
+    /// Copies the schema, globals, sequences and large objects. Returns the size of the large
+    /// objects in bytes.
     async fn copy_objects(
         &self,
         catalog: &mut DatabaseCatalog,
@@ -387,7 +393,7 @@ fn columns_of(layout: &Layout) -> Result<u16, Fault> {
     })
 }
 
-/// The rows of a block that did not change later. Blocking.
+/// Returns the rows of a block that did not change later. Blocking.
 fn untouched(
     block: &TupleBlock,
     layout: &Layout,
@@ -405,7 +411,7 @@ fn untouched(
     Ok(kept.freeze())
 }
 
-/// Blocks of rows, one by one.
+/// Splits blocks into individual rows.
 fn rows_in(blocks: &[Bytes], columns: usize) -> Result<Vec<Bytes>, Fault> {
     let mut rows = Vec::new();
     for block in blocks {
@@ -420,14 +426,15 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The changed rows that are there at the end, relation by relation.
+/// Reads the changed rows that exist at the end, one relation at a time.
 struct ChangedRows {
     rows: FoldedRows,
     ahead: Option<Entry>,
 }
 
 impl ChangedRows {
-    /// The next rows of a relation; none when there are no more. What comes before it is passed over. Blocking.
+    /// Returns a relation's next block of rows, which is empty at the end. Skips earlier relations.
+    /// Blocking.
     fn next_of(&mut self, oid: Oid) -> Result<Bytes, Fault> {
         let mut rows = BytesMut::new();
         while rows.len() < BLOCK {

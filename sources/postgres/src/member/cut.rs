@@ -1,4 +1,4 @@
-//! Cutting relations into spans, and spans into parts.
+//! Splits relations into spans, and spans into parts.
 
 use bytes::Bytes;
 use holdfast_source::{LoggedRelation, PLANNED_BYTES};
@@ -13,24 +13,26 @@ use crate::layout::{Layout, Lsn, Oid};
 use crate::pages;
 use crate::preflight::RelationReport;
 
-/// Parts of a span at most: a GiB of heap, about.
+/// The maximum number of parts per span, which is about 1 GiB of heap.
 const MOST_PARTS: usize = 16;
 
-/// Parts of a span at least: each span costs a lease and a session.
+/// The minimum number of parts per span. Each span costs a lease and a session.
 const LEAST_PARTS: usize = 2;
 
-/// Spans that a database is cut into if it is small, so that no stream has nothing to do for long while the last ones are read.
+/// The target number of spans for a small database, so that no stream idles for long while the last
+/// ones are read.
 const LEAST_SPANS: usize = 16;
 
-/// Bytes of heap of all relations that are copied whole at the end though their changes are in the log: the snapshot is not held for long.
+/// The maximum total heap size of the published relations that are copied in full at the end, in
+/// bytes. It keeps the final snapshot short.
 const SMALL_TOGETHER: u64 = 512 << 20;
 
-/// A relation, as far as it decides how it is read.
+/// The properties of a relation that determine how it is read.
 #[derive(Debug, Clone)]
 pub(super) struct RelationSize {
     pub(super) layout: Layout,
     pub(super) heap_bytes: u64,
-    /// Bytes of its heap and of values stored out of line.
+    /// The size of the heap and the TOAST data, in bytes.
     pub(super) total_bytes: u64,
 }
 
@@ -54,7 +56,8 @@ impl From<&RelationReport> for RelationSize {
     }
 }
 
-/// The relations that are cut into spans: those with changes that are not small, or are too many to be copied whole at the end.
+/// Returns the relations to split into spans: the published ones that are not small, or that exceed
+/// the total for small relations.
 pub(super) fn with_spans(relations: &[RelationSize], small_relation: u64) -> BTreeSet<Oid> {
     let published = relations.iter().filter(|it| it.layout.is_published());
     let mut published: Vec<&RelationSize> = published.collect();
@@ -69,8 +72,8 @@ pub(super) fn with_spans(relations: &[RelationSize], small_relation: u64) -> BTr
     cut.map(|relation| relation.layout.oid).collect()
 }
 
-/// Leaves the largest relations that were cut, as many as a plan of which so many bytes are taken has room for. The others are copied whole at the end, as
-/// small ones are.
+/// Keeps the largest split relations that fit in the plan, of which `taken` bytes are already used.
+/// The others are copied in full at the end, like small ones.
 pub(super) fn keep_largest(cuts: &mut Vec<(&RelationSize, LoggedRelation)>, taken: usize) {
     let sizes = cuts.iter();
     let sizes = sizes.map(|(size, cut)| (size.total_bytes, size.layout.oid, cut.planned_bytes()));
@@ -86,13 +89,13 @@ pub(super) fn keep_largest(cuts: &mut Vec<(&RelationSize, LoggedRelation)>, take
     cuts.retain(|(size, _)| kept.contains(&size.layout.oid));
 }
 
-/// Parts of a span, of so many bytes of relations.
+/// Returns the number of parts per span, for relations with this total size.
 pub(super) fn parts_per_span(bytes: u64) -> usize {
     let parts = usize::try_from(bytes / pages::PART_BYTES).unwrap_or(usize::MAX);
     (parts / LEAST_SPANS).clamp(LEAST_PARTS, MOST_PARTS)
 }
 
-/// Cuts a keyed relation into spans of so many parts.
+/// Splits a keyed relation into spans of `per_span` parts.
 pub(super) fn cut(
     database: &Database,
     facts: &RelationSize,
@@ -102,7 +105,7 @@ pub(super) fn cut(
 ) -> Result<LoggedRelation, Fault> {
     let layout = facts.layout.clone();
     let seen = stamps.relations.get(&layout.oid);
-    // One whose stamp at the slot's beginning is not known is read whole at the end.
+    // If the relation's stamp at the slot's start is unknown, it is copied in full at the end.
     let standing = seen
         .filter(|seen| !seen.is_recent)
         .map(|seen| seen.standing.clone())
@@ -147,7 +150,7 @@ pub(super) fn cut(
     })
 }
 
-/// A page as the bound of a span.
+/// Encodes a page number as a span bound.
 pub(super) fn page_bound(page: u32) -> Bytes {
     Bytes::copy_from_slice(&page.to_be_bytes())
 }

@@ -1,6 +1,8 @@
-//! What tells whether an object of a database stood still between the ends of two layers: which transactions wrote its rows in the system catalogs.
+//! Detects whether an object's definition changed between the ends of two layers, from the
+//! transactions that wrote its system catalog rows.
 //!
-//! The log has no changes of definitions. An object that was altered and altered back has the text that it had, but rows of other transactions.
+//! The change log does not contain DDL. An object that was altered and then altered back has the
+//! same text, but other transactions wrote its rows.
 
 use holdfast_types::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -11,30 +13,33 @@ use crate::layout::Oid;
 use crate::schema::OWN_PUBLICATIONS;
 use crate::session::Session;
 
-/// The definitions of a database as of F.
+/// The state of a database's definitions in the final snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefinitionState {
-    /// By the server's clock: whatever F shows was committed before.
+    /// A time, by the server's clock, before which everything in the final snapshot was committed.
     pub taken_at: Timestamp,
-    /// Which transactions F shows. If that is the same at two ends, nothing was committed on the whole server in between.
+    /// The transactions that are visible in the final snapshot. If this is equal for two layers,
+    /// nothing was committed anywhere on the server in between.
     pub snapshot: String,
-    /// The objects, each with all that belongs to it: a table with its columns, indexes, constraints, triggers, rules, policies and sequences.
+    /// The objects, each including its parts. A table includes its columns, indexes, constraints,
+    /// triggers, rules, policies and sequences.
     pub objects: BTreeMap<ObjectKey, DefinitionMark>,
 }
 
-/// An object of a database: the system catalog that it is in and its row there, as `1259.16384`. What PostgreSQL itself made is one object, `0.0`.
+/// Identifies a database object by its system catalog and OID, as in `1259.16384`. All built-in
+/// objects share the key `0.0`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ObjectKey(String);
 
 impl ObjectKey {
-    /// Of a row of a system catalog.
+    /// Builds the key for a row of a system catalog.
     #[must_use]
     pub fn new(catalog: Oid, row: Oid) -> Self {
         Self(format!("{catalog}.{row}"))
     }
 
-    /// What it is, for objects that pg_dump does not name.
+    /// Describes an object that pg_dump does not name.
     #[must_use]
     pub fn describe(&self) -> &'static str {
         match self.0.split_once('.') {
@@ -49,24 +54,25 @@ impl ObjectKey {
 /// Hashes of an object's rows in the system catalogs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefinitionMark(
-    /// Of the transactions that wrote them; for rows of `pg_class` of their content, without what `VACUUM` and a new file change.
+    /// A hash of the transactions that wrote the rows. For `pg_class` it hashes the content
+    /// instead, without the fields that `VACUUM` or a new file change.
     i64,
-    /// Of the transactions that wrote the rows of `pg_class`.
+    /// A hash of the transactions that wrote the rows of `pg_class`.
     i64,
-    /// Of the files in them.
+    /// A hash of the filenodes in those rows.
     i64,
 );
 
 impl DefinitionMark {
-    /// Whether the definition was the same throughout. `TRUNCATE`, `REFRESH` and `REINDEX` write rows of `pg_class` too, and change nothing in
-    /// them but the file.
+    /// Whether the definition was unchanged throughout. `TRUNCATE`, `REFRESH` and `REINDEX` also
+    /// write `pg_class` rows, but change only the file.
     fn is_same(self, then: Self) -> bool {
         self.0 == then.0 && (self.1 == then.1 || self.2 != then.2)
     }
 }
 
 impl DefinitionState {
-    /// The objects that were made, altered or dropped since.
+    /// Returns the objects that were created, altered or dropped since `then`.
     #[must_use]
     pub fn changed_since(&self, then: &Self) -> BTreeSet<ObjectKey> {
         let keys = self.objects.keys().chain(then.objects.keys());
@@ -78,7 +84,7 @@ impl DefinitionState {
     }
 }
 
-/// Catalogs with objects of their own: name, and which rows count.
+/// The catalogs of standalone objects: the name and a row filter.
 const OBJECTS: [(&str, &str); 22] = [
     (
         "pg_type",
@@ -108,7 +114,8 @@ const OBJECTS: [(&str, &str); 22] = [
     ("pg_default_acl", "true"),
 ];
 
-/// Catalogs whose rows belong to a relation: name, the column that names it, what tells its rows apart, and which rows count.
+/// The catalogs whose rows belong to a relation: the name, the column that refers to the relation,
+/// an expression that identifies a row, and a row filter.
 const OF_RELATIONS: [(&str, &str, &str, &str); 13] = [
     ("pg_attribute", "attrelid", "x.attnum", "x.attnum > 0"),
     ("pg_attrdef", "adrelid", "x.oid", "true"),
@@ -125,7 +132,8 @@ const OF_RELATIONS: [(&str, &str, &str, &str); 13] = [
     ("pg_type", "typrelid", "x.oid", "true"),
 ];
 
-/// Catalogs whose rows belong to an object of another one: name, that catalog, the column that names the object, and what tells its rows apart.
+/// The catalogs whose rows belong to an object in another catalog: the name, that catalog, the
+/// column that refers to the object, and an expression that identifies a row.
 const OF_OBJECTS: [(&str, &str, &str, &str); 8] = [
     ("pg_enum", "pg_type", "enumtypid", "x.oid"),
     ("pg_range", "pg_type", "rngtypid", "0"),
@@ -142,9 +150,11 @@ const OF_OBJECTS: [(&str, &str, &str, &str); 8] = [
     ("pg_publication_rel", "pg_publication", "prpubid", "x.oid"),
 ];
 
-/// What belongs together, and the rows that are not as the others: an index and a sequence of a column belong to their table, a composite type's relation to
-/// the type. The content of a row of `pg_class` is all that a definition says. Options of user mappings and subscriptions are compared by what
-/// everybody may read of them. Schemas of sessions, and those that restores hide, pass.
+/// The start of the query, which groups relations and handles the special cases. An index or a
+/// column's sequence belongs to its table, and a composite type's relation belongs to the type. A
+/// `pg_class` row is hashed by all the fields that a definition sets. User mappings and
+/// subscriptions are compared by their publicly readable fields. Temporary schemas and the hidden
+/// schemas of restores are ignored.
 const BEGIN: &str = "
 WITH passing AS MATERIALIZED (
     SELECT n.oid FROM pg_catalog.pg_namespace n WHERE n.nspname ~ '^(pg_temp_|pg_toast|holdfast_restore_)'
@@ -181,7 +191,8 @@ WITH passing AS MATERIALIZED (
     FROM pg_catalog.pg_shdescription s JOIN pg_catalog.pg_database d ON d.oid = s.objoid AND d.datname = pg_catalog.current_database()
     WHERE s.classoid = 'pg_catalog.pg_database'::pg_catalog.regclass";
 
-/// Members of an extension belong to it, and what PostgreSQL made together; 16384 is the first number that others get.
+/// The end of the query. It groups an extension's members under the extension, and all built-in
+/// objects under one key. 16384 is the first OID for other objects.
 const END: &str = "
 )
 SELECT (CASE WHEN is_own THEN 0 ELSE coalesce(e.refclassid, p.catalog)::int8 END)::oid,
@@ -193,7 +204,7 @@ LEFT JOIN pg_catalog.pg_depend e ON e.classid = p.catalog AND e.objid = p.home A
      AND e.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass
 GROUP BY 1, 2";
 
-/// `PostgreSQL` 15, which publishes whole schemas.
+/// The first `PostgreSQL` version that can publish whole schemas.
 const PUBLISHES_SCHEMAS: u32 = 15;
 
 fn statement(major: u32) -> String {
@@ -239,7 +250,8 @@ fn statement(major: u32) -> String {
             &rows,
         );
     }
-    // Comments and labels: those on a relation and its columns belong to it. A hold keeps a comment on its publication for a while.
+    // Comments and security labels. Those on a relation or its columns belong to the relation. A
+    // hold may temporarily comment its own publication, so that is excluded.
     let from = "LEFT JOIN relation r ON r.oid = x.objoid AND x.classoid = 'pg_catalog.pg_class'::pg_catalog.regclass";
     let rows = format!(
         "(r.oid IS NOT NULL OR x.classoid <> 'pg_catalog.pg_class'::pg_catalog.regclass)
@@ -259,10 +271,10 @@ fn statement(major: u32) -> String {
     sql + END
 }
 
-/// Reads the marks of all objects, as the session's snapshot shows them.
+/// Reads the marks of all objects under the session's snapshot.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(super) async fn read(session: &Session) -> Result<BTreeMap<ObjectKey, DefinitionMark>, Fault> {
     let rows = session
         .query(&statement(session.info().major()), &[])
@@ -276,10 +288,10 @@ pub(super) async fn read(session: &Session) -> Result<BTreeMap<ObjectKey, Defini
     Ok(rows.iter().map(object).collect())
 }
 
-/// Which transactions the session's snapshot shows.
+/// Returns the session's snapshot as text.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(super) async fn snapshot(session: &Session) -> Result<String, Fault> {
     let row = session
         .query_one("SELECT pg_catalog.pg_current_snapshot()::text", &[])

@@ -1,4 +1,4 @@
-//! What a layer says of how the objects of its databases are made. The server is not asked.
+//! Reads the definitions of the objects in a layer, without contacting the server.
 
 use holdfast_source::{LayerReader, ObjectDefinition};
 use holdfast_types::{Fault, RelationId};
@@ -65,7 +65,7 @@ fn of_database(catalog: &DatabaseCatalog, archive: &Archive) -> Vec<ObjectDefini
     objects
 }
 
-/// Whether an entry is listed, and not told with another one.
+/// Whether an entry is listed as its own object, and not as part of another.
 fn is_object(entry: &Entry) -> bool {
     matches!(
         entry.kind(),
@@ -80,7 +80,8 @@ fn is_object(entry: &Entry) -> bool {
     )
 }
 
-/// Whether an entry, which needs a relation, belongs to it: pg_dump puts the table's name before that of a constraint, trigger or policy.
+/// Whether an entry that depends on `relation` is part of it. pg_dump prefixes the name of a
+/// constraint, trigger or policy with the table's name.
 fn is_part_of(entry: &Entry, relation: &Entry) -> bool {
     let is_named_by_it = || {
         let rest = entry.name.strip_prefix(relation.name.as_str());

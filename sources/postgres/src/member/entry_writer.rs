@@ -1,4 +1,4 @@
-//! Writes entries of a fold as objects of row versions, in batches that end between two rows.
+//! Writes a fold's entries as objects of row versions. A batch never splits the versions of a row.
 
 use holdfast_env::Env;
 use holdfast_source::{LayerWriter, Row, RowBatch};
@@ -10,18 +10,19 @@ use super::rows::{final_row, relation_of, version_row};
 use crate::fold::{Entry, FoldedRows};
 use crate::layout::Oid;
 
-/// Bytes of rows that are handed on at once.
+/// The target size of one batch, in bytes.
 const BLOCK: usize = 1 << 20;
 
-/// The most bytes of versions of one row: they are turned round in memory, newest first.
+/// The maximum size of one row's versions, in bytes. They are reversed in memory to put the newest
+/// first.
 const MOST_VERSIONS: usize = 256 << 20;
 
 /// Whether entries are final rows or versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EntryForm {
-    /// What became of each row.
+    /// The final state of each row.
     Final,
-    /// All of its versions.
+    /// Every version of each row.
     Version,
 }
 
@@ -30,9 +31,9 @@ pub(super) enum EntryForm {
 pub(super) struct WrittenObjects {
     /// Names of the objects.
     pub(super) names: Vec<String>,
-    /// Bytes of the rows.
+    /// The total size of the rows, in bytes.
     pub(super) bytes: u64,
-    /// What there is of each relation; those without rows are not in it.
+    /// The rows and bytes of each relation that has any.
     pub(super) relations: BTreeMap<Oid, HeldRows>,
 }
 
@@ -45,7 +46,7 @@ pub(super) struct EntryWriter {
 }
 
 impl EntryWriter {
-    /// Writes all entries but those of relations that are `replaced`.
+    /// Creates a writer that skips the relations in `replaced`.
     pub(super) fn new(rows: FoldedRows, form: EntryForm, replaced: Arc<BTreeSet<Oid>>) -> Self {
         Self {
             rows,
@@ -94,7 +95,7 @@ impl EntryWriter {
         Ok(written)
     }
 
-    /// The next rows, the versions of each newest first; empty at the end.
+    /// Returns the next batch, with each row's newest version first. The batch is empty at the end.
     fn batch(&mut self) -> Result<RowBatch, Fault> {
         let mut batch = Vec::new();
         let mut bytes = 0;
@@ -126,7 +127,7 @@ impl EntryWriter {
         Ok(batch)
     }
 
-    /// The next entry of the same row as `row`, or of any if there is none.
+    /// Returns the next entry if it belongs to `row`. With `None`, returns any next entry.
     fn next_of_row(&mut self, row: Option<&Row>) -> Result<Option<Entry>, Fault> {
         let entry = loop {
             let entry = match self.ahead.take() {

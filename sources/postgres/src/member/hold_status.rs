@@ -1,4 +1,4 @@
-//! Checks holds while nobody reads them: they use the server's disk either way.
+//! Checks holds while no job reads them, because they still use the server's disk.
 
 use holdfast_source::HoldStatus;
 use holdfast_types::{ErrorCode, Fault, HoldId};
@@ -32,7 +32,7 @@ pub(super) async fn look_after(
     Ok(statuses)
 }
 
-/// All slots of Holdfast on the server.
+/// Returns the status of all Holdfast slots on the server.
 pub(super) async fn all(
     member: &PostgresMember,
     session: &Session,
@@ -55,8 +55,8 @@ pub(super) async fn all(
     Ok(statuses)
 }
 
-/// A table that has lost its primary key meanwhile cannot be updated while it is published: it is taken out, and the next layer reads it
-/// whole.
+/// Unpublishes tables that have lost their primary key, because publishing blocks their updates.
+/// The next layer copies them in full.
 async fn let_update(
     member: &PostgresMember,
     database: &str,
@@ -86,7 +86,7 @@ fn lost(slot: &str, state: &SlotState) -> Fault {
     .hint("take a full backup: it starts a new chain; back up more often, or let the server keep more log for slots")
 }
 
-/// A slot as everybody is shown it.
+/// Converts a slot's state to the source-independent hold status.
 async fn status_of(
     member: &PostgresMember,
     session: &Session,

@@ -1,4 +1,4 @@
-//! Holds after the backup: moved on, and ended.
+//! Advances and releases holds after a backup.
 
 use futures::{StreamExt, stream};
 use holdfast_types::{ErrorCode, Fault, HoldId, Position};
@@ -11,10 +11,11 @@ use crate::catalog::{Database, databases};
 use crate::hold;
 use crate::session::{Session, is_lasting};
 
-/// Databases that are looked into at once.
+/// The number of databases that are processed concurrently.
 const AT_ONCE: usize = 3;
 
-/// Holds of which this process has placed nothing on the server, because the backup took none.
+/// The holds for which this process placed nothing on the server, because the backup did not need
+/// one.
 #[derive(Debug, Default)]
 pub(super) struct UnplacedHolds(Mutex<BTreeSet<HoldId>>);
 
@@ -43,7 +44,7 @@ pub(super) async fn advance(
     let mut outcome = Ok(());
     for database in databases(&session).await? {
         let names = member.hold_names(hold, database.oid)?;
-        // Slots are seen from every database, and moved from their own.
+        // A slot is visible from every database, but can only be advanced from its own.
         if hold::state(&session, &names.slot).await?.is_none() {
             continue;
         }
@@ -51,7 +52,8 @@ pub(super) async fn advance(
             let own = member.control(&database.name).await?;
             hold::advance(&own, &names.slot, upto).await
         };
-        // One database that cannot be entered must not keep the others' log. The next layer begins anew with it, or drops its slot.
+        // One inaccessible database must not stop the other slots from advancing. The next layer
+        // starts that database afresh, or drops its slot.
         match moving.await {
             Ok(_) => {}
             Err(fault) if is_lasting(&fault) || !fault.is_retryable() => {
@@ -67,18 +69,19 @@ pub(super) async fn advance(
 pub(super) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(), Fault> {
     let session = any_database(member).await?;
     if session.info().in_recovery {
-        // Nothing can have been placed on a standby.
+        // Holds are never placed on a standby.
         return Ok(());
     }
     let present = databases(&session).await?;
     let is_unplaced = member.unplaced.remove(hold);
     let mut releases = Vec::new();
     for database in &present {
-        // What can be dropped from here is looked for all the same: an earlier process may have placed it.
+        // Even for an unplaced hold, drop any slot from this session, because an earlier process
+        // may have created it.
         let is_entered = database.allows_connections && database.may_connect && !is_unplaced;
         releases.push(release_one(member, &session, hold, database, is_entered));
     }
-    // One database that cannot be entered must not keep the others' log.
+    // One inaccessible database must not stop the other slots from being released.
     let released: Vec<_> = stream::iter(releases).buffered(AT_ONCE).collect().await;
     released.into_iter().collect()
 }
@@ -92,12 +95,13 @@ async fn release_one(
 ) -> Result<(), Fault> {
     let names = member.hold_names(hold, database.oid)?;
     if !is_entered {
-        // Its slot can be dropped from anywhere, and only that costs the server something.
+        // The slot can be dropped from any database, and only the slot uses server resources.
         return hold::drop_slot(session, &names.slot).await;
     }
     let released = match member.control(&database.name).await {
         Ok(session) => hold::release(&session, &names).await,
-        // It was dropped meanwhile, and all that was in it, or its files are damaged: then only its slot costs the server something.
+        // The database was dropped with all its contents, or its files are damaged. Only its slot
+        // still uses server resources.
         Err(fault) if fault.code == ErrorCode::NotFound || is_lasting(&fault) => {
             hold::drop_slot(session, &names.slot).await
         }

@@ -1,14 +1,16 @@
-//! Sessions between two uses: opening one costs the server about as much as reading some megabytes, and spans follow one another closely.
+//! A pool of idle sessions. Opening one costs the server about as much as reading a few megabytes,
+//! and spans follow one another closely.
 //!
 //! # Concurrency
-//! A session that nobody takes is closed after a moment, so that whoever wants to drop its database need not wait for it.
+//! An unused session is closed after a moment, so that it does not block dropping its database.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::session::{Purpose, Session};
 
-/// How long a session waits for its next use. PostgreSQL itself waits for longer until a database that is to be dropped is left.
+/// The idle timeout of a session. It is shorter than the time that `DROP DATABASE` waits for
+/// sessions to leave.
 const KEPT: Duration = Duration::from_secs(1);
 
 /// A session that waits for reuse.
@@ -21,7 +23,7 @@ struct IdleSession {
 /// The state behind [`IdleSessions`].
 #[derive(Debug, Default)]
 struct IdleState {
-    /// Given back so far.
+    /// The number of sessions returned so far.
     count: u64,
     idle: Vec<IdleSession>,
 }
@@ -35,7 +37,7 @@ impl IdleSessions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A session in a database that serves the purpose, if there is one.
+    /// Takes an idle session for this database and purpose, if there is one.
     pub(super) fn take(&self, database: &str, purpose: Purpose) -> Option<Session> {
         let mut state = self.lock();
         state.idle.retain(|idle| !idle.session.is_spoilt());
@@ -47,7 +49,8 @@ impl IdleSessions {
         Some(state.idle.swap_remove(place).session)
     }
 
-    /// Takes a session back. It must be outside a transaction, with the settings that it had.
+    /// Returns a session to the pool. It must be outside a transaction and have its original
+    /// settings.
     pub(super) fn give_back(self: &Arc<Self>, session: Session) {
         if session.is_spoilt() {
             return;

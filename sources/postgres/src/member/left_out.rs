@@ -1,5 +1,5 @@
-//! What a backup leaves out of what its target covers, and goes on without: databases and tables that are excluded, and those that the role
-//! cannot read.
+//! The objects that a backup omits although its target covers them: excluded databases and tables,
+//! and those that the role cannot read.
 
 use holdfast_source::{LoggedBackup, Notes};
 use holdfast_types::{
@@ -20,46 +20,47 @@ use crate::schema::DumpExclusions;
 use crate::sequences::SequenceValue;
 use crate::session::Session;
 
-/// The objects that a backup left out: a restore skips and reports all that needs them.
+/// The objects that a backup omitted. A restore skips and reports everything that depends on them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Omissions {
-    /// The patterns by which the chain leaves out.
+    /// The chain's exclusion patterns.
     #[serde(skip_serializing_if = "Exclusions::is_empty")]
     pub exclude: Exclusions,
-    /// Objects that need a table which is left out, each by its system catalog and its row there.
+    /// The objects that depend on an omitted table, each as its system catalog and OID.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dependents: Vec<(Oid, Oid)>,
-    /// Tables that could not be read, each with why.
+    /// The tables that could not be read, each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unread: BTreeMap<String, String>,
-    /// Their object ids, each with its name: partitions are known by these.
+    /// The OIDs and names of the unread tables. Partitions are identified by OID.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unread_ids: Vec<(Oid, String)>,
-    /// Near which page reading some of them failed: the next layer begins there, and does not read all of a damaged table for nothing.
+    /// The approximate page at which reading a table failed. The next layer starts there, so that
+    /// it does not read a whole damaged table in vain.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub bad_pages: Vec<(Oid, u32)>,
 }
 
 impl Omissions {
-    /// Whether the backup has all of the database.
+    /// Whether nothing was omitted.
     pub(super) fn is_nothing(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// What is left out of one database, as it is now.
+/// The objects that are currently omitted from one database.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
     pub(super) left_out: Omissions,
     relations: BTreeSet<Oid>,
-    /// Those of them that are excluded.
+    /// The omitted relations that match an exclusion.
     excluded: BTreeSet<Oid>,
-    /// Schema and name of each.
+    /// The schema and name of each omitted relation.
     names: Vec<(String, String)>,
-    /// Schemas that are excluded.
+    /// The excluded schemas.
     schemas: Vec<String>,
-    /// What the role lacks.
+    /// The findings about relations that cannot be read.
     findings: Vec<Finding>,
 }
 
@@ -68,12 +69,14 @@ struct Candidate {
     oid: Oid,
     schema: String,
     name: String,
-    /// Whether it is excluded; otherwise it cannot be read.
+    /// Whether the relation is excluded. Otherwise it is unreadable.
     is_excluded: bool,
     findings: Vec<Finding>,
 }
 
-/// Relations that pg_dump would lock, and the role cannot read whole; all that can be excluded if `$1`. Tables of extensions are made by these.
+/// Selects the relations that pg_dump would lock but the role cannot fully read. If `$1` is true,
+/// selects all relations that can be excluded. Extension tables are skipped, because their
+/// extension creates them.
 const CANDIDATES: &str = "
 WITH relation AS (
     SELECT c.oid, n.nspname::text AS schema, c.relname::text AS name, c.relkind IN ('r', 'p') AS is_read,
@@ -90,7 +93,8 @@ WITH relation AS (
 SELECT oid, schema, name, may_use, may_select, is_hidden, is_read FROM relation
 WHERE $1 OR is_read AND (NOT may_use OR NOT may_select OR is_hidden) ORDER BY oid";
 
-/// Partitions of some tables, and tables that inherit from them, all the way down, each with that of the tables.
+/// Selects all partitions and inheritance descendants of the given tables, each with its root
+/// table.
 const HEIRS: &str = "
 WITH RECURSIVE heir(oid, root) AS (
     SELECT i.inhrelid, i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhparent = ANY ($1)
@@ -101,7 +105,8 @@ SELECT c.oid, n.nspname::text, c.relname::text, h.root::pg_catalog.regclass::tex
 FROM heir h JOIN pg_catalog.pg_class c ON c.oid = h.oid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p', 'f') ORDER BY c.oid";
 
-/// What needs some tables and is not part of them: foreign keys, views, functions, columns of their types. Of a view's rule it is the view.
+/// Selects the objects that depend on the given tables without being part of them: foreign keys,
+/// views, functions, and columns of their row types. For a view's rule, it returns the view.
 const DEPENDENTS: &str = "
 SELECT DISTINCT CASE WHEN v.oid IS NULL THEN d.classid ELSE 'pg_catalog.pg_class'::pg_catalog.regclass::oid END, coalesce(v.oid, d.objid)
 FROM pg_catalog.pg_depend d
@@ -115,7 +120,7 @@ WHERE d.deptype = 'n' AND (
 ORDER BY 1, 2";
 
 impl Gaps {
-    /// Looks what is left out of the database that the session is in.
+    /// Determines the omitted objects of the session's database.
     pub(super) async fn find(
         session: &Session,
         backup: &LoggedBackup,
@@ -154,7 +159,8 @@ impl Gaps {
         Ok(gaps)
     }
 
-    /// Leaves out relations too that turned out to be unreadable, each with why and what mends it. Only of them there is something to tell then.
+    /// Also omits relations that turned out to be unreadable, each with a reason and a remedy.
+    /// Their findings replace the earlier ones.
     pub(super) async fn add(
         &mut self,
         session: &Session,
@@ -182,7 +188,8 @@ impl Gaps {
         self.complete(session).await
     }
 
-    /// Looks what needs the relations, and writes down why those that were wanted are left out.
+    /// Finds the dependents of the omitted relations, and records why the requested ones are
+    /// omitted.
     async fn complete(&mut self, session: &Session) -> Result<(), Fault> {
         let left: Vec<u32> = self.relations.iter().map(|oid| oid.0).collect();
         if !left.is_empty() {
@@ -196,7 +203,8 @@ impl Gaps {
         Ok(())
     }
 
-    /// Without its parent a table cannot be made.
+    /// Also omits the descendants of omitted tables, because a table cannot be created without its
+    /// parent.
     async fn add_heirs(
         &mut self,
         session: &Session,
@@ -232,7 +240,7 @@ impl Gaps {
         self.relations.contains(&relation)
     }
 
-    /// What pg_dump leaves out. Tables of excluded schemas go with these.
+    /// Returns the exclusions for pg_dump. Tables in excluded schemas are not listed separately.
     pub(super) fn dump_exclusions(&self) -> DumpExclusions {
         let schemas: BTreeSet<&String> = self.schemas.iter().collect();
         let single = self.names.iter();
@@ -243,10 +251,10 @@ impl Gaps {
         }
     }
 
-    /// Tells what the role lacks.
+    /// Reports each unreadable relation as a problem.
     ///
     /// # Errors
-    /// The first of it, of a strict job.
+    /// The first problem, if the job is strict.
     pub(super) fn tell(&self, notes: &Notes, database: &str) -> Result<(), Fault> {
         for finding in &self.findings {
             let about = finding.about.escape_debug();
@@ -267,10 +275,10 @@ fn covers(target: &TargetIndex<'_>, database: &str, table: &str) -> bool {
     })
 }
 
-/// Tells which sequences could not be read.
+/// Reports each unreadable sequence as a problem.
 ///
 /// # Errors
-/// The first of them, of a strict job.
+/// The first problem, if the job is strict.
 pub(super) fn tell_unknown(
     notes: &Notes,
     (database, role): (&str, &str),
@@ -341,16 +349,16 @@ async fn excluded_schemas(
         .collect())
 }
 
-/// Findings of what cannot be backed up.
+/// Returns the findings that block a backup.
 pub(super) fn blocking(findings: &[Finding]) -> impl Iterator<Item = &Finding> {
     let blocks = |finding: &&Finding| finding.severity == Severity::Blocks;
     findings.iter().filter(blocks)
 }
 
-/// One error for all findings, if there are any.
+/// Fails if there are any findings.
 ///
 /// # Errors
-/// `FailedPrecondition`: the first, with the statement that mends it, and how many there are.
+/// `FailedPrecondition`, with the first finding, its remedy, and the number of further findings.
 pub(super) fn refuse<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> Result<(), Fault> {
     let Some(first) = findings.next() else {
         return Ok(());
@@ -368,8 +376,8 @@ pub(super) fn refuse<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> Res
     })
 }
 
-/// The databases that can be backed up, and those that cannot. The latter are a problem, and an error if nothing else is wanted, or if the job
-/// is strict.
+/// Splits the databases into those that can be backed up and those that cannot. Each of the latter
+/// is a problem, or an error if no other database remains or the job is strict.
 pub(super) fn keep_readable(
     backup: &LoggedBackup,
     chosen: Vec<Database>,
@@ -379,7 +387,8 @@ pub(super) fn keep_readable(
         let mut reports = report.databases.iter();
         reports.find(|it| it.name == database.name)?.obstacle()
     };
-    // The provider keeps everybody out of these: nobody can mend it, and nobody misses them.
+    // The provider denies all access to these databases. That cannot be fixed, and they hold no
+    // user data.
     let is_everybodys = |database: &Database| {
         let is_meant = backup.target != Target::Source;
         is_meant || !database.is_providers || obstacle(database).is_none()
@@ -393,7 +402,7 @@ pub(super) fn keep_readable(
         ));
     }
     let is_readable = |database: &Database| obstacle(database).is_none();
-    // Other members may have more.
+    // Other members may still have something to back up.
     let may_be_nothing = backup.partial && backup.target == Target::Source;
     let is_nothing = !may_be_nothing && !chosen.iter().any(is_readable);
     if is_nothing || backup.notes.is_strict() {
@@ -410,7 +419,8 @@ pub(super) fn keep_readable(
     Ok(chosen.into_iter().partition(is_readable))
 }
 
-/// Single tables of which none can be read are an error, and for a strict job one that cannot is.
+/// Fails if the target lists tables and none is readable. A strict job fails if any table is
+/// unreadable.
 fn refuse_tables(backup: &LoggedBackup, report: &Report) -> Result<(), Fault> {
     let exclude = backup.job_options.exclude.read()?;
     let relations = report.databases.iter().flat_map(|database| {
@@ -434,7 +444,8 @@ fn refuse_tables(backup: &LoggedBackup, report: &Report) -> Result<(), Fault> {
     }
 }
 
-/// Whether an error says something of one database alone, which does not pass by itself: others can be backed up.
+/// Whether an error is permanent and affects only one database, so that the others can still be
+/// backed up.
 pub(super) fn is_of_one_database(fault: &Fault) -> bool {
     matches!(
         fault.code,
@@ -445,10 +456,10 @@ pub(super) fn is_of_one_database(fault: &Fault) -> bool {
     )
 }
 
-/// Goes on without databases that failed.
+/// Records failed databases as problems, so that the backup continues without them.
 ///
 /// # Errors
-/// The first failure, if there is nothing else, or if the job is strict.
+/// The first failure, if no other database remains or the job is strict.
 pub(super) fn go_on_without(
     backup: &LoggedBackup,
     failures: Vec<(&str, Fault)>,
@@ -465,7 +476,7 @@ pub(super) fn go_on_without(
     Ok(())
 }
 
-/// The patterns by which a backup leaves out: those of its chain, or its own.
+/// Returns a backup's exclusion patterns: the chain's if it has a parent, otherwise its own.
 pub(super) fn exclusions<'a>(
     backup: &LoggedBackup,
     mut parents: impl Iterator<Item = &'a Omissions>,
@@ -483,7 +494,7 @@ pub(super) fn exclusions<'a>(
     parent.exclude.clone()
 }
 
-/// Notes patterns that stand for nothing: they may be misspelt.
+/// Notes exclusion patterns that match nothing, because they may be misspelt.
 pub(super) async fn tell_unused(
     member: &PostgresMember,
     backup: &LoggedBackup,

@@ -1,4 +1,5 @@
-//! What layers of a database that follow one another make of its relations: which objects hold the rows, and which layers' changes lie over them.
+//! Resolves a relation across a database's consecutive layers: the objects that hold its base rows,
+//! and the layers whose changes apply on top.
 
 use futures::stream::BoxStream;
 use holdfast_source::{LayerReader, TupleBlock};
@@ -13,7 +14,7 @@ use crate::layout::{Layout, Oid};
 /// A layer's catalog of one database.
 #[derive(Debug)]
 pub(super) struct LayerCatalog {
-    /// The layer's number among those that are read.
+    /// The layer's index among those being read.
     pub(super) layer: usize,
     pub(super) catalog: DatabaseCatalog,
     places: BTreeMap<Oid, usize>,
@@ -39,32 +40,32 @@ impl LayerCatalog {
     }
 }
 
-/// The objects under all changes of a relation.
+/// The base objects to which a relation's changes apply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Base {
-    /// There are none.
+    /// There is no base.
     Nothing,
-    /// Those that the relation's spans wrote, of one of the database's layers.
+    /// The objects that the relation's spans wrote, in the layer with this index.
     Spans(usize),
-    /// These, of one of the database's layers.
+    /// The named objects, in the layer with this index.
     Named(usize, Vec<String>),
-    /// One that it shares with other relations, of one of the database's layers.
+    /// An object shared with other relations, in the layer with this index.
     Shared(usize, String),
-    /// What the relation was before the first of the layers.
+    /// The relation's state before the first of these layers.
     Before,
 }
 
-/// An object under all changes of a relation.
+/// One base object of a relation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum BaseObject {
-    /// A tuple object of its own.
+    /// A tuple object that belongs to this relation alone.
     Own(String),
-    /// A row object that it shares with others.
+    /// A row object shared with other relations.
     Shared(String),
 }
 
 impl BaseObject {
-    /// The rows that the relation has in it.
+    /// Streams the relation's rows from this object.
     pub(super) fn blocks(
         &self,
         layer_reader: &dyn LayerReader,
@@ -79,7 +80,7 @@ impl BaseObject {
 }
 
 impl Base {
-    /// The objects of a relation, and the layer that has them.
+    /// Returns the layer that has a relation's base objects, and the objects.
     pub(super) async fn objects(
         &self,
         layers: &[LayerCatalog],
@@ -112,21 +113,22 @@ impl Base {
     }
 }
 
-/// What the rows of a relation are made of.
+/// The base and the changes that make up a relation's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Lineage {
     pub(super) base: Base,
-    /// The layers whose changes count, by their places, oldest first.
+    /// The indexes of the layers whose changes apply, oldest first.
     pub(super) changes: Vec<usize>,
-    /// The truncation for which nothing older counts.
+    /// The truncation that discards all older data.
     pub(super) truncated: Option<ChangePosition>,
 }
 
 impl Lineage {
-    /// Of a relation that the newest layer has. `truncated` says at which position a layer has its last truncation.
+    /// Resolves a relation that the newest layer has. `truncated` returns the position of a layer's
+    /// last truncation.
     ///
     /// # Errors
-    /// `Corrupted` for layers that contradict each other.
+    /// `Corrupted` if the layers contradict each other.
     pub(super) fn of(
         layers: &[LayerCatalog],
         layout: &Layout,
@@ -168,11 +170,11 @@ impl Lineage {
     }
 }
 
-/// The layers of each database that the newest layer has, oldest first. Whether the first of them may continue one that is not read is said by
-/// `are_part`.
+/// Reads the layers of each database in the newest layer, oldest first. With `are_part`, the first
+/// layer may continue one that is not read.
 ///
 /// # Errors
-/// `Corrupted` for layers that do not follow each other.
+/// `Corrupted` if the layers are not consecutive.
 pub(super) async fn read_all(
     layer_reader: &dyn LayerReader,
     are_part: bool,

@@ -1,4 +1,4 @@
-//! What a backup names and the server does not have.
+//! Finds the names in a backup's target that do not exist on the server.
 
 use holdfast_types::{Fault, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::PostgresMember;
 use crate::session::{Purpose, Session};
 
-/// Of names, those that no relation of a backup has; and of beginnings of names, those with which none begins.
+/// Selects the names (`$1`) and name prefixes (`$2`) that match no relation that can be backed up.
 const MISSING: &str = "
 WITH present AS MATERIALIZED (
     SELECT n.nspname::text || '.' || c.relname::text AS name
@@ -61,7 +61,8 @@ async fn missing_tables(
     database: &str,
     names: &[&TableName],
 ) -> Result<Vec<TableName>, Fault> {
-    // A database may be empty, and a schema that is named may not: a misspelt one looks the same.
+    // A named database may be empty. A named schema may not, because that is indistinguishable from
+    // a misspelling.
     let wanted = names.iter().map(|name| name.table.as_str());
     let wanted = wanted.filter(|table| !table.is_empty() && *table != "*");
     let (patterns, tables): (Vec<&str>, Vec<&str>) =

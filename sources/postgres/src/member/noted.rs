@@ -1,4 +1,5 @@
-//! What a backup notes for whoever asked for it. Texts are the same when a step is done again, so that each is kept once.
+//! A backup's notes for the user. A repeated step produces identical texts, so each note is kept
+//! only once.
 
 use holdfast_source::LoggedBackup;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,11 +8,13 @@ use std::sync::Arc;
 use crate::layout::{Layout, Oid};
 use crate::preflight::{Finding, Mode, Report, Severity};
 
-/// Names in one note, and their bytes together: a note has room for them.
+/// The maximum number of names in one note. `NAMED_BYTES` limits their total length, so that they
+/// fit.
 const NAMED: usize = 10;
 const NAMED_BYTES: usize = 360;
 
-/// Notes the mode, if it is not log mode, and what the preflight warns of. Several objects of which the same is said share a note.
+/// Notes the use of snapshot mode, and the preflight warnings. Objects with the same warning share
+/// one note.
 pub(super) fn preflight(backup: &LoggedBackup, report: &Report) {
     let notes = &backup.notes;
     if report.mode == Mode::Snapshot && backup.parent.is_empty() {
@@ -52,8 +55,8 @@ fn by_message<'a>(findings: impl Iterator<Item = &'a Finding>) -> BTreeMap<&'a s
     objects
 }
 
-/// Notes which relations of a database, of those that are there at its end, were copied whole though their page ranges had been read, or the
-/// chain had their changes.
+/// Notes the relations that were copied in full although their page ranges were read or the chain
+/// had their changes. Only relations that exist at the end are listed.
 pub(super) fn replaced(
     backup: &LoggedBackup,
     database: &str,
@@ -74,7 +77,7 @@ pub(super) fn replaced(
     ));
 }
 
-/// Notes tables that were in the chain or the plan as partitions, and are none any more.
+/// Notes the tables that were partitions in the chain or the plan, and have been detached.
 pub(super) fn detached(backup: &LoggedBackup, database: &str, names: &[String]) {
     if !names.is_empty() {
         backup.notes.add(format!(
@@ -84,7 +87,7 @@ pub(super) fn detached(backup: &LoggedBackup, database: &str, names: &[String]) 
     }
 }
 
-/// Names the first objects, and counts the others.
+/// Lists the first objects by name, and counts the rest.
 pub(super) fn list<T: AsRef<str>>(objects: &[T]) -> String {
     let mut text = String::new();
     let mut named = 0;

@@ -1,4 +1,4 @@
-//! What a member of several has of the tables that a backup names.
+//! Reports which of a backup's named tables exist on one member of a multi-member source.
 
 use holdfast_source::{LoggedBackup, LoggedRelation};
 use holdfast_types::{Position, Relation, RelationId, TableName, Target};
@@ -8,7 +8,7 @@ use super::catalog::{relation_id, table_name};
 use crate::catalog::Database;
 use crate::layout::{Layout, Oid};
 
-/// A database that is there and cannot be read: it tells that, and nothing else.
+/// Builds a marker relation for a database that exists but cannot be read.
 pub(super) fn database(database: &Database) -> LoggedRelation {
     told(
         relation_id(database.oid, Oid(0)),
@@ -16,7 +16,7 @@ pub(super) fn database(database: &Database) -> LoggedRelation {
     )
 }
 
-/// A relation without spans and definition.
+/// Builds a marker relation, which has no spans and no definition.
 fn told(id: RelationId, name: TableName) -> LoggedRelation {
     LoggedRelation {
         relation: Relation {
@@ -31,8 +31,9 @@ fn told(id: RelationId, name: TableName) -> LoggedRelation {
     }
 }
 
-/// For each name of the target that a database has tables for, one of those: a relation without spans and definition, which tells that
-/// the name is there and nothing else. `None` if the database has nothing of what is named, and is none of the backup's.
+/// Returns a marker relation for each target name that matches a table in `database`. A marker has
+/// no spans or definition, and only shows that the name exists. Returns `None` if nothing matches,
+/// in which case the database is not part of the backup.
 pub(super) fn named<'a>(
     backup: &LoggedBackup,
     database: &Database,
@@ -46,7 +47,7 @@ pub(super) fn named<'a>(
     let (mut patterns, tables): (Vec<&TableName>, Vec<&TableName>) =
         own.partition(|name| name.is_pattern());
     let mut tables: BTreeSet<&TableName> = tables.into_iter().collect();
-    // Even an empty database is one.
+    // A pattern for the whole database matches even if it is empty.
     let is_whole = patterns.iter().any(|name| name.table == "*");
     patterns.retain(|name| name.table != "*");
     let mut found: BTreeMap<Oid, TableName> = BTreeMap::new();

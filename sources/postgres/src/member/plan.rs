@@ -1,4 +1,5 @@
-//! What [`begin`](super::begin) finds out and later steps need, on whatever worker they run: the definitions of the relations.
+//! The plans that [`begin`](super::begin) stores in relation definitions, so that later steps can
+//! run on any worker.
 
 use holdfast_types::{ErrorCode, Exclusions, Fault, Relation};
 use serde::{Deserialize, Serialize};
@@ -8,58 +9,58 @@ use crate::hold::HoldNames;
 use crate::layout::{Layout, Lsn, Oid};
 use crate::pages::PageRange;
 
-/// A database: the definition of its settling relation.
+/// The plan for a database, stored as the definition of its settling relation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DatabasePlan {
-    /// The database.
+    /// The database's OID.
     pub(super) database: Oid,
-    /// Its name.
+    /// The database's name.
     pub(super) name: String,
-    /// The cluster's number.
+    /// The PostgreSQL cluster's system identifier.
     pub(super) system_id: u64,
-    /// Its timeline.
+    /// The cluster's timeline.
     pub(super) timeline: u32,
-    /// How changes are had; `None` in snapshot mode, and where none are needed.
+    /// The source of changes. `None` in snapshot mode, or if no changes are needed.
     pub(super) log: Option<LogPlan>,
-    /// What the chain leaves out.
+    /// The chain's exclusions.
     #[serde(default)]
     pub(super) exclude: Exclusions,
-    /// Whether the end is at an exact position though no changes are read.
+    /// Whether the end is at an exact position, although no changes are read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_exact: bool,
-    /// Relations without a plan of their own that were named: they are covered, whatever their names become.
+    /// The named relations that have no plan of their own. They stay covered if they are renamed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) covered: Vec<Oid>,
 }
 
-/// How the changes of a database are had.
+/// The source of a database's changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LogPlan {
-    /// Slot and publication.
+    /// The names of the slot and the publication.
     pub(super) names: HoldNames,
-    /// The publication at the start.
+    /// The publication's identity at the start.
     pub(super) publication: PublicationMark,
-    /// Where the window begins, inclusive.
+    /// The inclusive start of the window.
     pub(super) start: Lsn,
-    /// Whether that is where the parent's catalog of the database ends.
+    /// Whether `start` is the end of the database's parent layer.
     pub(super) continues: bool,
 }
 
-/// A relation: its definition.
+/// The plan for a relation, stored as its definition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RelationPlan {
-    /// As it was when the hold was placed.
+    /// The layout when the hold was placed.
     pub(super) layout: Layout,
-    /// How it stood then.
+    /// The stamp when the hold was placed.
     pub(super) standing: RelationStamp,
-    /// Pages of a part.
+    /// Pages per part.
     pub(super) part_pages: u32,
-    /// The first page of the last part, which is open.
+    /// The first page of the last part, which is open-ended.
     pub(super) last_page: u32,
 }
 
 impl RelationPlan {
-    /// The parts from a page on, up to a page that ends a span.
+    /// Returns the parts from page `start` to page `end`, where a span ends.
     pub(super) fn parts(&self, start: u32, end: Option<u32>) -> Vec<PageRange> {
         let mut parts = Vec::new();
         let mut page = start;

@@ -1,4 +1,4 @@
-//! Page ranges of a relation, part by part, each at a snapshot of its own.
+//! Reads a relation's page ranges, each part under its own snapshot.
 
 use bytes::{Bytes, BytesMut};
 use holdfast_source::{LayerWriter, LoggedBackup, TupleWriter};
@@ -16,10 +16,10 @@ use crate::layout::Layout;
 use crate::pages::{LayoutChange, OpenOutcome, PartRead, open_range};
 use crate::session::is_lasting;
 
-/// Bytes of rows that are handed on at once.
+/// The size of one block of rows, in bytes.
 const BLOCK: usize = 256 << 10;
 
-/// How often a part is tried under the relation's present name, while it is renamed again and again.
+/// The maximum number of retries for a relation that keeps being renamed.
 const RENAMES: usize = 5;
 
 /// See [`holdfast_source::LoggedSource::read`].
@@ -44,7 +44,8 @@ pub(super) async fn read(
         }
     };
     throttle::leave_room(&session).await?;
-    // What was taken out of the publication is read whole when the backup settles, be it because another range could not be read.
+    // An unpublished relation is copied in full when the backup settles. It may have been
+    // unpublished because another range was unreadable.
     if let Some(membership) = plan.standing.membership
         && !hold::is_member(&session, membership).await?
     {
@@ -66,7 +67,8 @@ pub(super) async fn read(
                 session = *back;
                 continue;
             }
-            // Nothing of it counts: it is read whole when the backup settles, or a truncation explains it, which empties it.
+            // The base copy is invalid. Settling copies the relation in full, unless a truncation
+            // explains the change and empties it.
             Ok(OpenOutcome::Changed(..)) => break,
             Err(fault) => {
                 let (of, at) = ((database, &hold), (&plan.layout, part.start));
@@ -76,7 +78,7 @@ pub(super) async fn read(
         };
         let mut rows = RowWriter::begin(layer_writer, &plan.layout).await?;
         let copied = match copy(&mut opened, &member.throttle, &mut rows).await {
-            // The rows count when what they came from is flushed.
+            // The rows are only valid once the WAL for everything they reflect is flushed.
             Ok(()) => opened.finish().await,
             Err(fault) => Err(fault),
         };
@@ -103,7 +105,7 @@ pub(super) async fn read(
     layer_writer.advance(None, ByteCount(0)).await
 }
 
-/// Gives the plan the relation's present name; `false` if the relation is gone.
+/// Updates the plan with the relation's current names. Returns `false` if the relation was dropped.
 async fn follow(
     member: &PostgresMember,
     database: &str,
@@ -135,7 +137,7 @@ async fn follow(
     Ok(true)
 }
 
-/// The page of a bound; `None` for the open one.
+/// Decodes a span bound as a page number. Returns `None` for an open bound.
 fn page(bound: &Bytes) -> Result<Option<u32>, Fault> {
     match (bound.is_empty(), bound.first_chunk()) {
         (true, _) => Ok(None),
@@ -147,7 +149,7 @@ fn page(bound: &Bytes) -> Result<Option<u32>, Fault> {
     }
 }
 
-/// Hands on all rows of a read.
+/// Copies all rows of a part to `rows`.
 async fn copy(
     part: &mut PartRead,
     throttle: &MemberThrottle,
@@ -207,12 +209,12 @@ impl<'a> RowWriter<'a> {
         }
     }
 
-    /// Bytes so far.
+    /// Returns the bytes written so far.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Ends the object, adds its name and bytes to those before, and begins another one.
+    /// Ends the object, adds it to `names` and `bytes`, and begins a new one.
     pub(super) async fn next(
         mut self,
         layout: &Layout,
@@ -229,8 +231,8 @@ impl<'a> RowWriter<'a> {
         Self::begin(self.layer_writer, layout).await
     }
 
-    /// Ends the object of a relation that cannot be read to its end, so that another one can be begun; nobody will name it. Gives back why, or what keeps the
-    /// object from being ended.
+    /// Ends the object of a relation that cannot be read completely, so that another can begin.
+    /// Nothing will refer to it. Returns `fault`, or the error from ending the object.
     pub(super) async fn cut_short(self, fault: Fault) -> Fault {
         match is_lasting(&fault) {
             true => self.end().await.err().unwrap_or(fault),
@@ -238,12 +240,12 @@ impl<'a> RowWriter<'a> {
         }
     }
 
-    /// Ends the object; gives its bytes.
+    /// Ends the object and returns its size in bytes.
     pub(super) async fn end(self) -> Result<u64, Fault> {
         Ok(self.end_named().await?.1)
     }
 
-    /// Ends the object; gives its name, if it has rows, and its bytes.
+    /// Ends the object. Returns its name, if it has rows, and its size in bytes.
     pub(super) async fn end_named(mut self) -> Result<(Option<String>, u64), Fault> {
         if !self.block.is_empty() {
             self.layer_writer

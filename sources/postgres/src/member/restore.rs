@@ -1,12 +1,12 @@
-//! Restores a member's layers: plans what each relation is made of, makes what the rows go into, loads them exactly once, and makes
-//! everything visible at the end.
+//! Restores a member's layers. It plans each relation's sources, creates the target objects, loads
+//! the rows exactly once, and finally makes everything visible.
 //!
-//! Bounds of a relation's spans: a byte 0 and the number of a base object (u32 BE), then a byte 1 and the number of a part of the rows that
-//! changed (u32 BE).
+//! A relation's span bounds are first a byte 0 with the index of a base object (u32 BE), and then a
+//! byte 1 with the index of a part of the changed rows (u32 BE).
 //!
 //! # Crash consistency
-//! Everything that was made is known from the job's number alone, and every part carries a mark in the same transaction, so that any worker goes
-//! on, or throws away, what another one left.
+//! The job's id alone identifies everything that was created, and every part records a mark in its
+//! own transaction. Any worker can therefore continue or discard what another one left.
 
 mod absent;
 mod begin;
@@ -48,19 +48,19 @@ use relation_changes::RelationChanges;
 use reporter::RestoreReporter;
 use selection::{SelectedDatabase, SelectedRelation, Selection, TargetDatabase, broken};
 
-/// Restores whose catalogs are kept in memory.
+/// The number of restores whose catalogs are cached in memory.
 const KEPT_SELECTIONS: usize = 2;
 
-/// Relations whose changed rows are kept on the disk for their next span, besides those that a span is reading.
+/// The number of idle relations whose changed rows stay cached on disk for their next span.
 const KEPT_RELATIONS: usize = 4;
 
-/// Sessions that build indexes, and the server's memory for all of them, in MiB.
+/// The number of sessions that build indexes, and their total server memory in MiB.
 const INDEX_LIMITS: IndexLimits = IndexLimits {
     sessions: 4,
     memory: 1024,
 };
 
-/// A job, the number of a database in it, and a relation.
+/// A job, the index of a database in it, and a relation.
 type RelationKey = (JobId, u32, Oid);
 
 /// A relation's changes, read once.
@@ -71,11 +71,11 @@ type CachedChanges = Arc<tokio::sync::OnceCell<Arc<RelationChanges>>>;
 pub struct Restorer {
     target: Target,
     tools: Option<String>,
-    /// Loads whose rows are on their way to the server.
+    /// Limits the number of loads that send rows at once.
     streams: Semaphore,
-    /// The latest last.
+    /// The cached selections, most recent last.
     selections: Mutex<Vec<(JobId, Arc<Selection>)>>,
-    /// The latest last.
+    /// The cached changes, most recent last.
     changed: Mutex<Vec<(RelationKey, CachedChanges)>>,
     scratch_dirs: Arc<ScratchDirs>,
 }
@@ -84,7 +84,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Where one database's contents go.
+/// The destination of one database's contents.
 #[derive(Debug)]
 enum Destination {
     New(DatabaseRestore),
@@ -133,7 +133,8 @@ impl Destination {
 }
 
 impl Restorer {
-    /// Restores onto the server of a connection string; its database is the one for maintenance. Files go into `scratch_dirs`.
+    /// Creates a restorer for the server in `dsn`, whose database is used for maintenance. Files go
+    /// into `scratch_dirs`.
     #[must_use]
     pub fn new(env: Env, dsn: Dsn, scratch_dirs: Arc<ScratchDirs>) -> Self {
         Self {
@@ -146,14 +147,14 @@ impl Restorer {
         }
     }
 
-    /// Looks for PostgreSQL's client programs in this directory first.
+    /// Sets a directory to search first for PostgreSQL's client programs.
     #[must_use]
     pub fn with_tools(mut self, directory: Option<String>) -> Self {
         self.tools = directory;
         self
     }
 
-    /// Sends rows to the server over so many connections at once.
+    /// Sets the number of connections that send rows at once.
     #[must_use]
     pub fn with_streams(mut self, streams: usize) -> Self {
         self.streams = Semaphore::new(streams.clamp(1, Semaphore::MAX_PERMITS));
@@ -164,13 +165,13 @@ impl Restorer {
         self.target.env()
     }
 
-    /// Waits for a stream of rows to the server.
+    /// Waits for a free stream to the server.
     async fn stream(&self) -> Result<SemaphorePermit<'_>, Fault> {
         let permit = self.streams.acquire().await;
         permit.map_err(|_| Fault::new(ErrorCode::Internal, "the restorer was closed"))
     }
 
-    /// What the restore takes of its layers, read once.
+    /// Returns the restore's selection from its layers, which is read once and cached.
     async fn selection(
         &self,
         restore: &LoggedRestore,
@@ -224,7 +225,8 @@ impl Restorer {
         })
     }
 
-    /// The rows of a relation that changed, read once for all of its spans; `None` if nothing can have changed.
+    /// Returns a relation's changed rows, which are read once for all its spans. Returns `None` if
+    /// nothing can have changed.
     async fn changed(
         &self,
         job: JobId,
@@ -252,14 +254,15 @@ impl Restorer {
         changed.await.map(|changed| Some(Arc::clone(changed)))
     }
 
-    /// Forgets what is kept of a job.
+    /// Drops a job's cached data.
     fn forget(&self, job: JobId) {
         lock(&self.selections).retain(|(of, _)| *of != job);
         lock(&self.changed).retain(|((of, ..), _)| *of != job);
     }
 }
 
-/// Forgets what no span reads, but for the latest. What one reads counts as the latest: a large table's next span comes when many small tables have come and gone.
+/// Evicts idle entries except the most recent ones. Entries in use count as most recent, because
+/// many small tables may pass between two spans of a large table.
 fn forget_idle(kept: &mut Vec<(RelationKey, CachedChanges)>) {
     let (used, mut idle): (Vec<_>, Vec<_>) =
         kept.drain(..).partition(|(_, changed)| is_used(changed));
@@ -267,13 +270,13 @@ fn forget_idle(kept: &mut Vec<(RelationKey, CachedChanges)>) {
     kept.extend(idle.drain(surplus..).chain(used));
 }
 
-/// Whether a span reads what is kept, or is making it.
+/// Whether a span is reading or building this entry.
 fn is_used(kept: &CachedChanges) -> bool {
     let is_read = |changed: &Arc<RelationChanges>| Arc::strong_count(changed) > 1;
     Arc::strong_count(kept) > 1 || kept.get().is_some_and(is_read)
 }
 
-/// Notes of parts by relation: the sums of their rows.
+/// The row sums of each relation, from the notes of its parts.
 type Sums = BTreeMap<Oid, holdfast_types::RowSum>;
 
 #[cfg(test)]
@@ -291,7 +294,7 @@ mod tests {
             kept.push((place(small), CachedChanges::default()));
         }
         assert!(kept.iter().any(|((.., relation), _)| *relation == Oid(0)));
-        // Its next span may come a little later.
+        // The large table's next span may come a little later.
         drop(large);
         forget_idle(&mut kept);
         let relations: Vec<u32> = kept.iter().map(|((.., relation), _)| relation.0).collect();

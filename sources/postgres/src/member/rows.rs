@@ -1,9 +1,12 @@
-//! How rows that changed stand in row objects.
+//! The encoding of changed rows in row objects.
 //!
-//! The key is the relation's object id (u32 BE) and the row's [`Key`], the position that of the change. The value of a row of
-//! [`DatabaseCatalog::rows`](super::catalog::DatabaseCatalog::rows) is its [`Tuple`], whole. In
-//! [`DatabaseCatalog::versions`](super::catalog::DatabaseCatalog::versions) the tuple may lack values, and before it stands where those are:
-//! the length (u32 BE) and bytes of the key that the row had just before, length zero if it had the same.
+//! The key is the relation's OID (u32 BE) followed by the row's [`Key`]. The position is that of
+//! the change. In [`DatabaseCatalog::rows`](super::catalog::DatabaseCatalog::rows), the value is
+//! the complete [`Tuple`].
+//!
+//! In [`DatabaseCatalog::versions`](super::catalog::DatabaseCatalog::versions), the tuple may lack
+//! values. It is preceded by the row's previous key, under which they are found: its length (u32
+//! BE) and its bytes. The length is zero if the key did not change.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use holdfast_source::{Change, Row};
@@ -24,7 +27,7 @@ pub fn row_key(relation: Oid, key: &Key) -> Bytes {
     bytes.freeze()
 }
 
-/// The keys of all rows of a relation.
+/// Returns the key range that covers all rows of a relation.
 #[must_use]
 pub fn relation_range(relation: Oid) -> KeyRange {
     let end = relation.0.checked_add(1).map(u32::to_be_bytes);
@@ -34,19 +37,20 @@ pub fn relation_range(relation: Oid) -> KeyRange {
     }
 }
 
-/// The relation that a row belongs to.
+/// Returns the relation that a row belongs to.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if it is no row of this source.
+/// [`ErrorCode::Corrupted`] if the row is not from this kind of source.
 pub fn relation_of(row: &Row) -> Result<Oid, Fault> {
     let bytes = row.key.first_chunk().ok_or_else(malformed)?;
     Ok(Oid(u32::from_be_bytes(*bytes)))
 }
 
-/// A row of the final state.
+/// Encodes a fold entry as a final row.
 ///
 /// # Errors
-/// [`ErrorCode::Unsupported`] for a transaction of more changes than can be counted; [`ErrorCode::Internal`] if the row is not whole.
+/// [`ErrorCode::Unsupported`] if its transaction has more than 2^32 changes.
+/// [`ErrorCode::Internal`] if the row is incomplete.
 pub fn final_row(entry: Entry) -> Result<Row, Fault> {
     let change = match entry.op {
         Op::Delete => Change::Delete,
@@ -61,10 +65,10 @@ pub fn final_row(entry: Entry) -> Result<Row, Fault> {
     with_key(&entry.version, change)
 }
 
-/// A row of the final state as an entry of a fold.
+/// Decodes a final row as a fold entry.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if it is not one of a relation with this layout.
+/// [`ErrorCode::Corrupted`] if the row does not match `layout`.
 pub fn read_final_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
     let op = match &row.change {
         Change::Delete => Op::Delete,
@@ -79,10 +83,10 @@ pub fn read_final_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
     })
 }
 
-/// One version of history.
+/// Encodes a fold entry as a history version.
 ///
 /// # Errors
-/// [`ErrorCode::Unsupported`] for a transaction of more changes than can be counted.
+/// [`ErrorCode::Unsupported`] if its transaction has more than 2^32 changes.
 pub fn version_row(entry: Entry) -> Result<Row, Fault> {
     let change = match entry.op {
         Op::Delete => Change::Delete,
@@ -98,10 +102,11 @@ pub fn version_row(entry: Entry) -> Result<Row, Fault> {
     with_key(&entry.version, change)
 }
 
-/// One version of history as an entry of a fold ([`crate::fold::Fold::put`], of [`crate::fold::KeepVersions::All`]).
+/// Decodes a history version as an entry for [`crate::fold::Fold::put`] with
+/// [`crate::fold::KeepVersions::All`].
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if it is not one of a relation with this layout.
+/// [`ErrorCode::Corrupted`] if the row does not match `layout`.
 pub fn read_version_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
     let op = match &row.change {
         Change::Delete => Op::Delete,
@@ -133,7 +138,7 @@ fn with_key(version: &Version, change: Change) -> Result<Row, Fault> {
         version.position.ordinal,
         u32::try_from(version.position.ordinal),
     ) {
-        // What was read again at the end of a window stands after all of its changes.
+        // A row that was reread at the end of a window sorts after all its changes.
         (u64::MAX, _) | (_, Ok(u32::MAX)) => u32::MAX,
         (_, Ok(ordinal)) => ordinal,
         (_, Err(_)) => {

@@ -1,8 +1,8 @@
 //! Scratch directories for temporary files.
 //!
 //! # Crash consistency
-//! What a process that ended left behind is removed before the first directory is taken. They are numbered and used again, so that there are never more
-//! directories than there was work at once.
+//! Files left by an earlier process are removed before the first directory is taken. Directories
+//! are numbered and reused, so their number never exceeds the peak concurrency.
 
 use holdfast_env::{Disk, Env};
 use holdfast_types::{ErrorCode, Fault, Party};
@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OnceCell;
 
-/// Directories below a scratch directory, in which files are looked for.
+/// The maximum depth to which subdirectories are searched for files.
 const DEEPEST: u32 = 3;
 
 /// The scratch directories of one process, below a directory of its own.
@@ -24,7 +24,7 @@ pub struct ScratchDirs {
 }
 
 impl ScratchDirs {
-    /// Scratch directories below a directory that nobody else uses.
+    /// Creates scratch directories under `directory`, which nothing else may use.
     #[must_use]
     pub fn new(env: Env, directory: impl Into<String>) -> Arc<Self> {
         Arc::new(Self {
@@ -35,7 +35,7 @@ impl ScratchDirs {
         })
     }
 
-    /// Takes a scratch directory that nobody uses.
+    /// Reserves a free scratch directory.
     ///
     /// # Errors
     /// [`ErrorCode::Unavailable`] if the disk cannot be used.
@@ -73,7 +73,7 @@ impl ScratchDirs {
 fn empty(disk: &dyn Disk, directory: &str, depth: u32) -> std::io::Result<()> {
     for name in disk.list(directory)? {
         let path = format!("{directory}/{name}");
-        // What cannot be listed is a file.
+        // A path that cannot be listed is a file.
         match disk.list(&path) {
             Ok(_) if depth > 0 => empty(disk, &path, depth - 1)?,
             Ok(_) => {}
@@ -117,12 +117,12 @@ pub(super) struct ScratchDir {
 }
 
 impl ScratchDir {
-    /// The process's disk and its like.
+    /// Returns the process's environment, including its disk.
     pub(super) fn env(&self) -> &Env {
         &self.key.scratch_dirs.env
     }
 
-    /// A directory in it, made if need be. Blocks.
+    /// Returns a subdirectory, creating it if necessary. Blocking.
     ///
     /// # Errors
     /// [`ErrorCode::Unavailable`] if the disk cannot be used.

@@ -1,7 +1,8 @@
-//! The end of a backup, database by database: the exact snapshot F, the changes up to it, and all that only F can tell.
+//! Settles a backup, one database at a time. It takes the final snapshot, reads the changes up to
+//! it, and reads everything that only this snapshot provides.
 //!
-//! If something takes rows away from F, or F is lost, the finish is repeated under a later F; objects that were written for the
-//! earlier one are named by no catalog.
+//! If the final snapshot is lost, or an operation removes rows from it, settling is repeated under
+//! a newer one. No catalog file refers to the objects of an earlier attempt.
 
 mod changes;
 mod objects;
@@ -39,10 +40,11 @@ use small::{SmallCopies, SmallRelation};
 use view::DatabaseSnapshot;
 use window::Window;
 
-/// How many snapshots F are tried before the application is left alone for a while: something truncates or drops all the time.
+/// The number of final snapshots to try before backing off, because the application keeps
+/// truncating or dropping tables.
 const ATTEMPTS: u32 = 4;
 
-/// The pause between two.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The inputs and the state of settling one database.
@@ -53,15 +55,16 @@ struct SettleContext<'a> {
     dsn: Dsn,
     window: Window,
     scratch: ScratchDir,
-    /// For what is asked now and then, outside of all transactions.
+    /// A session for occasional queries, outside any transaction.
     session: Session,
-    /// Why the hold was given up, if it was.
+    /// The reason that the hold was dropped, if it was.
     given_up: OnceLock<Fault>,
-    /// Small relations that were truncated, rewritten or renamed after the snapshot under which they were to be read.
+    /// The small relations that were truncated, rewritten or renamed after an earlier attempt's
+    /// snapshot.
     restless: Mutex<BTreeMap<Oid, SmallRelation>>,
-    /// Relations that cannot be read under the present snapshot.
+    /// The relations that cannot be read under the current snapshot.
     unread: Mutex<BTreeMap<Oid, UnreadRelation>>,
-    /// Near which page reading a relation failed before: it is read from there on.
+    /// The approximate page at which reading each relation failed before. Reading starts there.
     bad_pages: BTreeMap<Oid, u32>,
 }
 
@@ -130,7 +133,8 @@ async fn settle_database(
         if let Some(why) = settling.given_up.get() {
             return Err(why.clone());
         }
-        // What was dropped is in no later snapshot: only damaged catalogs miss the same object again, and waiting does not mend them.
+        // A dropped object is not in any later snapshot. If the same object is missing again, the
+        // catalogs are damaged and retrying cannot help.
         let misses = view::misses_object(&fault).then(|| fault.message.clone());
         if misses.is_some() && misses == missed {
             return Err(Fault {
@@ -139,9 +143,10 @@ async fn settle_database(
             });
         }
         missed = misses;
-        // The hold was seen to be in order: what is gone now is only what this snapshot could see.
+        // The hold was verified, so only this snapshot's data is gone.
         let is_gone = matches!(fault.code, ErrorCode::HistoryGone | ErrorCode::NotFound);
-        // The server's functions look at the present catalogs: what was dropped since the snapshot sounds like damage to them.
+        // The server's functions use the current catalogs, so an object that was dropped after the
+        // snapshot looks like damage.
         let sounds_damaged = is_lasting(&fault) && !backup.notes.is_strict();
         let may_pass = is_gone || sounds_damaged && tries < ATTEMPTS;
         if !may_pass {
@@ -165,7 +170,8 @@ async fn settle_database(
     }
 }
 
-/// The server's number, asked for as the plan was told it: a service may keep the function from its users.
+/// Reads the server's system id in the same way as planning did. A managed service may deny access
+/// to the SQL function.
 async fn system_id(
     member: &PostgresMember,
     dsn: &Dsn,
@@ -182,7 +188,7 @@ async fn system_id(
 }
 
 impl SettleContext<'_> {
-    /// The names of publication and slot; empty in snapshot mode.
+    /// Returns the names of the publication and the slot. Both are empty in snapshot mode.
     fn hold_names(&self) -> (&str, &str) {
         match &self.plan.log {
             Some(log) => (&log.names.publication, &log.names.slot),
@@ -194,7 +200,7 @@ impl SettleContext<'_> {
         self.restless.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The server as it says itself when it is asked for its log.
+    /// Reads the server's identity over the replication protocol.
     async fn identity(&self) -> Result<SystemIdentity, Fault> {
         ReplicationSession::connect(&self.member.env, &self.dsn)
             .await?
@@ -202,7 +208,7 @@ impl SettleContext<'_> {
             .await
     }
 
-    /// Sees that the name still means the database that was planned.
+    /// Checks that the name still refers to the planned database.
     async fn check_database(&self) -> Result<(), Fault> {
         let sql =
             "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
@@ -216,7 +222,7 @@ impl SettleContext<'_> {
         }
     }
 
-    /// Sees that every change since the start can be had.
+    /// Checks that every change since the start is still available.
     async fn check(&self) -> Result<(), Fault> {
         self.check_database().await?;
         let Some(log) = &self.plan.log else {
@@ -224,7 +230,7 @@ impl SettleContext<'_> {
             if now == self.plan.system_id {
                 return Ok(());
             }
-            // Its address was changed since the backup began.
+            // The member's address was changed after the backup began.
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 "the member is another server now than when the backup began",
@@ -242,7 +248,7 @@ impl SettleContext<'_> {
         self.see_to_budget().await
     }
 
-    /// Looks at what the hold keeps on the server's disk.
+    /// Checks the hold's retained WAL against its budget.
     async fn see_to_budget(&self) -> Result<(), Fault> {
         let Some(log) = &self.plan.log else {
             return Ok(());
@@ -258,8 +264,9 @@ impl SettleContext<'_> {
         checked
     }
 
-    /// Publishes relations that came since the hold was placed, so that the next window has their changes, and takes those out that lost their
-    /// identity. What is seen under F decides what that was good for, so that a lock in the way does no harm, nor does a right that the role lost.
+    /// Publishes the relations created since the hold was placed, so that the next window has their
+    /// changes. Unpublishes those that lost their replica identity. The final snapshot decides what
+    /// counts as published, so a blocking lock or a lost privilege is harmless.
     async fn publish(&self) -> Result<(), Fault> {
         let Some(log) = &self.plan.log else {
             return Ok(());
@@ -291,7 +298,8 @@ impl SettleContext<'_> {
         }
     }
 
-    /// Whether the publication is as it was left and no relation came or changed since, so that there is nothing to publish.
+    /// Whether there is nothing to publish, because the publication is unchanged and no relation
+    /// was created or altered.
     async fn is_published(&self, log: &LogPlan) -> Result<bool, Fault> {
         if self.window.has_unpublished {
             return Ok(false);
@@ -306,13 +314,13 @@ impl SettleContext<'_> {
         stamps::is_older_than_slot(&self.session, &log.names.slot).await
     }
 
-    /// Those of the database's relations that are covered.
+    /// Returns the relations that the backup covers.
     fn covered(&self, relations: &[RelationFacts]) -> BTreeSet<Oid> {
         let target = (&self.backup.target, self.plan.name.as_str());
         covered_relations(target, &self.window.by_number, relations)
     }
 
-    /// What is left out, as it is now.
+    /// Determines the currently omitted objects.
     async fn gaps(&self) -> Result<Gaps, Fault> {
         Gaps::find(&self.session, self.backup, &self.plan.name).await
     }
@@ -339,19 +347,22 @@ impl SettleContext<'_> {
         };
         let taken_at = view::clock(&self.session).await?;
         let mut small = SmallCopies::default();
-        // What moved after an earlier F may do so all the time: nothing else comes between this one and its rows.
+        // Relations that changed after an earlier snapshot may keep doing so. Read them immediately
+        // after taking this one.
         let restless = self.restless().values().cloned().collect();
         small
             .copy(self, &held, restless, &mut *layer_writer)
             .await?;
-        // All that is seen under it is there after a crash too.
+        // Ensure that everything visible in the snapshot survives a crash.
         wait_until_flushed(&self.session, held.lsn()).await?;
         self.backup.steps.begin("the schema", 0, 0);
         let mut gaps = self.gaps().await?;
         let dumping = view::schema(self, &held, self.session.info().major(), &gaps);
-        // What writes is not given up in the middle because something else fails: nobody could go on with the layer writer.
+        // Wrap the result, so that a failed dump does not cancel a write midway. That would leave
+        // the layer writer unusable.
         let dumping = async { Ok::<_, Fault>(dumping.await) };
-        // Programs and sessions that have nothing to do with one another, and F is not held for longer than it must.
+        // These steps are independent, so run them concurrently to release the final snapshot
+        // sooner.
         let reading = async {
             let gathering = async {
                 match (&self.plan.log, &mut gathered) {
@@ -367,7 +378,7 @@ impl SettleContext<'_> {
             let (view, ()) = try_join!(looking, gathering)?;
             let view = view?;
             small.check(self, &view).await?;
-            // Whatever became of the others is known when their changes are.
+            // Whether the planned relations need a copy is only known once their changes are.
             let new = small.left(self, &view, |layout| {
                 !self.window.planned.contains_key(&layout.oid)
             });
@@ -431,7 +442,8 @@ impl SettleContext<'_> {
         Ok(self.settled(&catalog))
     }
 
-    /// Takes in most of the window before F is taken, so that F need not be held for long.
+    /// Reads most of the window before the final snapshot is taken, so that the snapshot is held
+    /// only briefly.
     async fn up_to_now(
         &self,
         log: &LogPlan,
@@ -459,7 +471,7 @@ impl SettleContext<'_> {
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         self.see_to_budget().await?;
-        // The log is read for them alone, and for the times of commits.
+        // The log is only needed for planned relations and for commit times.
         if self.window.planned.is_empty() && !(self.backup.history && log.continues) {
             return Ok(());
         }
@@ -484,7 +496,8 @@ impl SettleContext<'_> {
         Ok(())
     }
 
-    /// The catalog as far as it is known before whole relations are copied: those have no objects yet. When it ended is told by others.
+    /// Builds the catalog before the full copies are made, so those have no objects yet. The caller
+    /// sets the end time.
     fn catalog(
         &self,
         held: &HeldSnapshot,

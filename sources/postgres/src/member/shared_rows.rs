@@ -1,7 +1,8 @@
-//! Row objects that small relations share, so that objects follow the bytes and not the tables.
+//! Row objects that small relations share, so that the number of objects depends on the data size
+//! and not on the number of tables.
 //!
-//! The key of a row is its relation's object id and its number in the relation (u32 BE each), the value is the row as `COPY` has it. All rows
-//! of a relation are in one object, and relations stand in the order of their object ids.
+//! A row's key is its relation's OID and its index in the relation (u32 BE each). Its value is the
+//! row in `COPY` format. All rows of a relation are in one object, and relations are sorted by OID.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::StreamExt;
@@ -15,17 +16,17 @@ use super::catalog::last_before;
 use super::rows::{relation_of, relation_range};
 use crate::layout::{Lsn, Oid};
 
-/// Bytes of rows that are handed on at once.
+/// The size of one batch of rows, in bytes.
 const BLOCK: usize = 1 << 20;
 
-/// Bytes of a key.
+/// The length of a key, in bytes.
 const KEY: usize = 8;
 
 /// Writes shared objects.
 pub(super) struct SharedWriter {
     part_size: u64,
     position: Position,
-    /// Objects that are there. The one that is being written comes after them.
+    /// The names of the finished objects. The current object comes after them.
     names: Vec<String>,
     last: Option<Oid>,
     batch: RowBatch,
@@ -34,7 +35,8 @@ pub(super) struct SharedWriter {
 }
 
 impl SharedWriter {
-    /// A writer of objects of about so many bytes, for rows as of `end`, whose objects follow those of `names`.
+    /// Creates a writer for rows as of `end`. Its objects have about `part_size` bytes and follow
+    /// those in `names`.
     pub(super) fn new(end: Lsn, part_size: u64, names: Vec<String>) -> Self {
         Self {
             part_size,
@@ -47,7 +49,7 @@ impl SharedWriter {
         }
     }
 
-    /// Writes the rows of a relation, of which there are some; gives the place of their object.
+    /// Writes a relation's rows, which must not be empty. Returns the index of their object.
     pub(super) async fn relation(
         &mut self,
         relation: Oid,
@@ -83,7 +85,7 @@ impl SharedWriter {
         Ok(self.names.len())
     }
 
-    /// Ends the last object; gives the names of all.
+    /// Ends the last object. Returns the names of all objects.
     pub(super) async fn finish(
         mut self,
         layer_writer: &mut dyn LayerWriter,
@@ -110,7 +112,7 @@ impl SharedWriter {
     }
 }
 
-/// The rows of a relation in a shared object, as those of a tuple object.
+/// Streams a relation's rows from a shared object, in the form of a tuple object's blocks.
 pub(super) fn blocks(
     layer_reader: &dyn LayerReader,
     layer: usize,
@@ -121,7 +123,7 @@ pub(super) fn blocks(
     batches.map(|batch| block(&batch?)).boxed()
 }
 
-/// Rows of a relation in one piece.
+/// Joins a relation's rows into one block.
 fn block(batch: &[Row]) -> Result<TupleBlock, Fault> {
     let mut gathered = RowBuffer::default();
     for row in batch {
@@ -130,7 +132,7 @@ fn block(batch: &[Row]) -> Result<TupleBlock, Fault> {
     Ok(gathered.into_block())
 }
 
-/// Gives each relation its rows, which come in the order of relations.
+/// Groups rows by relation. They must be sorted by relation.
 pub(super) fn divide(rows: &[Row]) -> Result<BTreeMap<Oid, TupleBlock>, Fault> {
     let mut relations = BTreeMap::new();
     let mut rest = rows;

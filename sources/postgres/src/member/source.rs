@@ -1,4 +1,4 @@
-//! A PostgreSQL server as what the rest of Holdfast works with.
+//! The `LoggedSource` implementation for a PostgreSQL server.
 
 use async_trait::async_trait;
 use holdfast_source::{

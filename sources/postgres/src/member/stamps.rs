@@ -1,4 +1,4 @@
-//! Whether relations were published without a break, and had the same columns throughout.
+//! Stamps, which show whether relations were continuously published and kept the same columns.
 
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
@@ -10,11 +10,11 @@ use crate::session::Session;
 /// A relation's stamp, and the transaction that last changed its row in `pg_class`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StampedRelation {
-    /// How it stands.
+    /// The relation's stamp.
     pub(super) standing: RelationStamp,
-    /// 32 bits of the transaction.
+    /// The low 32 bits of the transaction id.
     pub(super) file_node_xid: u32,
-    /// Whether any of it may have been changed after the slot in question was made.
+    /// Whether any part of the stamp may have changed after the slot was created.
     pub(super) is_recent: bool,
 }
 
@@ -23,14 +23,19 @@ pub(super) struct StampedRelation {
 pub(super) struct DatabaseStamps {
     /// The publication, if it exists.
     pub(super) publication: Option<PublicationMark>,
-    /// Tables by object id.
+    /// The tables, by OID.
     pub(super) relations: BTreeMap<Oid, StampedRelation>,
 }
 
-/// A digest of which transactions wrote the columns' rows goes into the stamp: a column that was added and dropped again leaves no other
-/// trace. So do the rows of what their types are made of: another label of an enum, or another attribute of a composite type, changes the binary
-/// form of values and nothing of the table. The slot keeps the catalogs' rows from its own beginning on, so that what its `catalog_xmin` does not
-/// precede may be newer than it. One that is published with a filter of rows or columns (14 has neither) is as good as unpublished. Numbers that are too old to be compared count as new: then a relation is read whole without need.
+/// Computes the stamps. Each includes a digest of the transactions that wrote the columns' catalog
+/// rows, because a column that was added and dropped again leaves no other trace. It also covers
+/// the components of their types, because changing an enum label or a composite's attribute changes
+/// the binary format without touching the table.
+///
+/// The slot retains catalog rows from its start, so a row that is not older than its `catalog_xmin`
+/// may be newer than the slot. A relation with a row filter or column list (not in version 14)
+/// counts as unpublished. Transaction ids that are too old to compare count as new, which only
+/// causes an unnecessary full copy.
 const STAMPS: &str = "
 WITH RECURSIVE part(whole, oid) AS (
     SELECT d.oid, d.typbasetype FROM pg_catalog.pg_type d WHERE d.typtype = 'd'
@@ -80,10 +85,10 @@ LEFT JOIN form f ON f.relation = c.oid
 LEFT JOIN labels l ON l.relation = c.oid
 WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384";
 
-/// Reads how all tables stand, as the session's snapshot shows it.
+/// Reads the stamps of all tables under the session's snapshot.
 ///
 /// # Errors
-/// What the server says.
+/// A query fails.
 pub(super) async fn read(
     session: &Session,
     publication: &str,
@@ -109,10 +114,10 @@ pub(super) async fn read(
     })
 }
 
-/// A publication, if it exists.
+/// Reads a publication's mark, if it exists.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(super) async fn publication(
     session: &Session,
     name: &str,
@@ -133,12 +138,12 @@ fn xid_of(wide: i64) -> u32 {
     u32::try_from(wide).unwrap_or_default()
 }
 
-/// What was changed in a database's catalogs since a transaction.
+/// The kinds of catalog rows that changed in a database since a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CatalogChanges {
-    /// Rows of schemas: a table may be found under another one's name.
+    /// Whether schemas changed, so that a table may be found under another's name.
     pub(super) are_schemas: bool,
-    /// Rows of relations, columns, or labels of enums.
+    /// Whether relations, columns or enum labels changed.
     are_relations: bool,
 }
 
@@ -148,11 +153,12 @@ impl CatalogChanges {
     }
 }
 
-/// Whether anything that decides how rows are read was written by a transaction that is not older than `oldest`, the first 32 bits of its number: a
-/// look that is far cheaper than [`read`]. Numbers that are too old to be compared count as new.
+/// Checks whether a transaction that is not older than `oldest`, a 32-bit id, wrote catalog rows
+/// that affect how rows are read. This is far cheaper than [`read`]. Ids that are too old to
+/// compare count as new.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(super) async fn changed_since(session: &Session, oldest: u32) -> Result<CatalogChanges, Fault> {
     const CHANGES: &str = "
 WITH since(age) AS (SELECT pg_catalog.age($1::pg_catalog.text::pg_catalog.xid))
@@ -167,10 +173,10 @@ SELECT EXISTS (SELECT FROM pg_catalog.pg_namespace n, since WHERE pg_catalog.age
     })
 }
 
-/// Whether all relations are as they were when a slot's window began, as far as their rows in `pg_class` tell.
+/// Whether no row of `pg_class` has changed since a slot's window began.
 ///
 /// # Errors
-/// What the server says.
+/// The query fails.
 pub(super) async fn is_older_than_slot(session: &Session, slot: &str) -> Result<bool, Fault> {
     let rows = session
         .query(

@@ -1,11 +1,11 @@
-//! Which names are taken that tables shall get.
+//! Checks whether the new names of restored tables are taken.
 
 use holdfast_types::{ErrorCode, Fault, TableName};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::PostgresMember;
 
-/// All names that a table cannot get: those of relations, types and statistics.
+/// Selects all names that a table cannot have: those of relations, types and statistics objects.
 const NAMES: &str = "
 SELECT n.nspname::text || '.' || x.name::text
 FROM (SELECT relname AS name, relnamespace AS place FROM pg_catalog.pg_class
@@ -27,7 +27,7 @@ pub(super) async fn taken_endings(
     for (database, tables) in wanted {
         let session = match member.control(database).await {
             Ok(session) => session,
-            // The restore says so.
+            // The restore itself reports the missing database.
             Err(fault) if fault.code == ErrorCode::NotFound => continue,
             Err(fault) => return Err(fault),
         };

@@ -1,5 +1,5 @@
-//! The limits that all tasks of this process share on one member: streams, bytes a second, and
-//! headroom for the application.
+//! The limits that all tasks of this process share on one member: streams, bytes per second, and
+//! spare connections for the application.
 
 use holdfast_env::Clock;
 use holdfast_types::{ErrorCode, Fault};
@@ -10,33 +10,36 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::Limits;
 use crate::session::{CLIENTS, Session};
 
-/// Databases of a member that are settled at once. Each takes up to [`SETTLING_SESSIONS`] sessions.
+/// The number of a member's databases that are settled at once. Each uses up to
+/// [`SETTLING_SESSIONS`] sessions.
 const SETTLING: usize = 2;
 
-/// Two holders of the snapshot, one that makes it, a reader of changes, one of relations, and one for catalogs.
+/// Two snapshot holders, one session that creates the snapshot, and one reader each for changes,
+/// relations and catalogs.
 const SETTLING_SESSIONS: usize = 6;
 
-/// What may be sent at once after a pause.
+/// The burst allowance after a pause.
 const BURST: Duration = Duration::from_millis(250);
 
-/// Connections that are left to the application, beyond those that the server reserves.
+/// The number of connections left free for the application, in addition to the server's reserved
+/// ones.
 const SPARE_CONNECTIONS: i64 = 3;
 
-/// Reads of relations that are ready, or at the end of a part, while as many as there are streams are being sent: a server that can send waits neither
-/// for the last part to be stored and committed nor for the next one to be opened.
+/// The number of readers beyond the number of streams. They open the next part or finish the
+/// previous one, so that the server never waits for either.
 const READY: usize = 1;
 
-/// Limits the streams and the bytes a second that this process takes of one member.
+/// Limits the streams and the bytes per second that this process uses on one member.
 #[derive(Debug)]
 pub(super) struct MemberThrottle {
     clock: Arc<dyn Clock>,
-    /// Reads of relations, a session each.
+    /// Limits the relation readers, each of which has a session.
     readers: Semaphore,
-    /// Those of them whose rows the server is sending.
+    /// Limits the readers to which the server is sending rows.
     streams: Semaphore,
     settling: Semaphore,
     bytes_per_second: Option<u64>,
-    /// Until when what was sent has used the rate up.
+    /// The time until which the bytes sent so far use up the rate.
     used_until: Mutex<Duration>,
 }
 
@@ -52,28 +55,29 @@ impl MemberThrottle {
         }
     }
 
-    /// Waits for a reader of a relation: one session.
+    /// Waits for a reader permit, which covers one session.
     pub(super) async fn reader(&self) -> Result<SemaphorePermit<'_>, Fault> {
         self.readers.acquire().await.map_err(|_| closed())
     }
 
-    /// Waits for a stream, over which a reader has a part sent.
+    /// Waits for a stream permit, which lets a reader receive a part.
     pub(super) async fn stream(&self) -> Result<SemaphorePermit<'_>, Fault> {
         self.streams.acquire().await.map_err(|_| closed())
     }
 
-    /// Streams that nobody uses, as many as that at most.
+    /// Takes up to `most` idle streams without waiting.
     pub(super) fn idle_streams(&self, most: usize) -> Vec<SemaphorePermit<'_>> {
         let idle = std::iter::from_fn(|| self.streams.try_acquire().ok());
         idle.take(most).collect()
     }
 
-    /// Waits for the settling of a database.
+    /// Waits for a permit to settle a database.
     pub(super) async fn settling(&self) -> Result<SemaphorePermit<'_>, Fault> {
         self.settling.acquire().await.map_err(|_| closed())
     }
 
-    /// Waits until that many bytes of rows, which were read, are within the rate. The server waits with us.
+    /// Waits until `bytes` of rows that were just read are within the rate limit. This also slows
+    /// the server.
     pub(super) async fn pass(&self, bytes: u64) {
         let Some(rate) = self.bytes_per_second else {
             return;
@@ -95,7 +99,8 @@ impl MemberThrottle {
     }
 }
 
-/// The most sessions that one process has on a member at once, for the preflight.
+/// Returns the maximum number of concurrent sessions of one process on a member, for the preflight
+/// check.
 pub(super) fn most_sessions(limits: &Limits) -> usize {
     readers(limits)
         .saturating_add(SETTLING * SETTLING_SESSIONS)
@@ -110,10 +115,10 @@ fn closed() -> Fault {
     Fault::new(ErrorCode::Internal, "the member's client was closed")
 }
 
-/// Sees that the server has connections left for its application.
+/// Checks that the server has spare connections for its application.
 ///
 /// # Errors
-/// `Unavailable` if not: it can be tried again later.
+/// `Unavailable` if it does not. The caller can retry later.
 pub(super) async fn leave_room(session: &Session) -> Result<(), Fault> {
     let row = session
         .query_one(
@@ -152,7 +157,7 @@ mod tests {
         };
         let throttle = MemberThrottle::new(Arc::clone(&clock), &limits);
         let begun = clock.monotonic();
-        // The first quarter of a second's worth is the burst.
+        // The burst covers the first quarter of a second.
         for _ in 0..100 {
             throttle.pass(6_500).await;
         }

@@ -1,4 +1,4 @@
-//! Reads small relations whole, many with one statement: no relation is asked for by itself, and the server is not waited for after each.
+//! Reads small relations in full, many per statement, to avoid a round trip for each.
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -16,17 +16,20 @@ use crate::pages::{composite_row, copy_together, copy_unplanned};
 use crate::session::Session;
 use crate::tuple::{Field, fields_of};
 
-/// Relations that one statement reads. Their locks, and those of their indexes, are held until it ends; planning more at once takes longer for each.
+/// The maximum number of relations per statement. Their locks, and those of their indexes, are held
+/// until it ends. Larger statements take longer to plan per relation.
 const TOGETHER: usize = 64;
 
-/// Bytes of relations that one statement reads, as they are on the server's disk. Few enough that one group is stored while the next is read.
+/// The maximum on-disk size of the relations in one statement, in bytes. It is small enough that
+/// one group is stored while the next is read.
 const TOGETHER_BYTES: u64 = 2 << 20;
 
-/// The average size from which each relation of a group gets its own statement. A common statement
-/// saves round trips, but each row costs the server half as much again.
+/// The average size in bytes from which each relation of a group gets its own statement. A combined
+/// statement saves round trips, but each row costs the server 50% more.
 const APART_BYTES: u64 = 128 << 10;
 
-/// Bytes of rows that one statement may bring: what was compressed may be much longer.
+/// The maximum size of the rows that one group may return, in bytes. Compressed values may expand
+/// greatly.
 const MOST_BYTES: usize = 64 << 20;
 
 /// Relations that are read in one transaction.
@@ -35,15 +38,15 @@ pub(super) struct ReadGroup {
     pub(super) relations: Vec<Arc<Layout>>,
     forms: Vec<RowForms>,
     bytes: u64,
-    /// Whether each has a statement of its own.
+    /// Whether each relation has its own statement.
     are_apart: bool,
 }
 
-/// What the server sent of a group, in blocks of whole rows.
+/// The server's response for a group, in blocks of whole rows.
 enum GroupBlocks {
-    /// Rows of all of them, each with its relation's place.
+    /// The rows of all relations, each tagged with its relation's index.
     Together(Vec<Bytes>),
-    /// Rows of one after the other.
+    /// The rows of each relation separately.
     Apart(Vec<Vec<Bytes>>),
 }
 
@@ -54,8 +57,8 @@ pub(super) struct RelationRows {
     pub(super) sum: RowSum,
 }
 
-/// Cuts relations into groups: first those that are read together, and then those with expressions. Relations that can be read in neither way are
-/// in none.
+/// Splits relations into groups: first those that are read together, then those with expressions. A
+/// relation that cannot be read either way is in no group.
 pub(super) fn groups(
     relations: impl Iterator<Item = (Arc<Layout>, RowForms)>,
     expressive: &BTreeSet<Oid>,
@@ -96,8 +99,9 @@ pub(super) fn groups(
     groups
 }
 
-/// Relations with functions in their indexes or statistics. The planner takes such functions apart, and what they name may not be found under
-/// the session's empty search path: these are read without a query.
+/// Returns the relations with expressions in their indexes or statistics. The planner inlines their
+/// functions, whose names may not resolve under the session's empty search path. These relations
+/// are therefore read without a query.
 pub(super) async fn with_expressions(session: &Session) -> Result<BTreeSet<Oid>, Fault> {
     const EXPRESSIONS: &str =
         "SELECT indrelid FROM pg_catalog.pg_index WHERE indexprs IS NOT NULL OR indpred IS NOT NULL
@@ -107,11 +111,11 @@ pub(super) async fn with_expressions(session: &Session) -> Result<BTreeSet<Oid>,
 }
 
 impl ReadGroup {
-    /// Reads the rows of all of its relations, in their order, as the session's transaction shows them. A backup's reading keeps to the rate of its
-    /// `throttle`.
+    /// Reads the rows of all relations in the group, in order, in the session's transaction. A
+    /// backup passes a `throttle` to limit the rate.
     ///
     /// # Errors
-    /// What the server says; `ResourceExhausted` if they are too many to be held in memory.
+    /// A server error, or `ResourceExhausted` if the rows do not fit in memory.
     pub(super) async fn read(
         self: &Arc<Self>,
         env: &Env,
@@ -124,7 +128,7 @@ impl ReadGroup {
     }
 }
 
-/// All that the server says of a group.
+/// Fetches all rows of a group.
 async fn answer(
     throttle: Option<&MemberThrottle>,
     session: &Session,
@@ -150,7 +154,7 @@ async fn answer(
     Ok(GroupBlocks::Apart(all))
 }
 
-/// All rows of a statement, of which there may be so many bytes.
+/// Fetches all rows of a statement, and deducts their size from the byte budget `room`.
 async fn blocks(
     throttle: Option<&MemberThrottle>,
     session: &Session,
@@ -177,7 +181,7 @@ async fn blocks(
     Ok(rows)
 }
 
-/// The rows of each relation of a group. Blocking.
+/// Splits a group's response into each relation's rows. Blocking.
 fn take_apart(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<RelationRows>, Fault> {
     let mut relations: Vec<RelationRows> = group
         .forms
@@ -207,7 +211,7 @@ fn take_apart(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<RelationRow
     Ok(relations)
 }
 
-/// Gives each relation its rows out of a block of all of them.
+/// Distributes the rows of a combined block to their relations.
 fn divide(
     block: &Bytes,
     group: &ReadGroup,

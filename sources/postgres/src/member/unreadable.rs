@@ -1,7 +1,10 @@
-//! What turns out to be unreadable while it is read, for a reason of its own that does not pass: the backup goes on without it.
+//! Handles objects that turn out to be unreadable for a permanent reason specific to them. The
+//! backup continues without them.
 //!
-//! A worker that cannot read a page range takes the relation out of the hold's publication. Whatever was not published throughout is read whole when the
-//! backup settles, so that a relation that was read in part never counts, whoever dies in between. What cannot be read there either is in no catalog.
+//! A worker that cannot read a page range removes the relation from the hold's publication. A
+//! relation that was not published throughout is copied in full when the backup settles. A partly
+//! read relation therefore never counts, whichever process crashes in between. If the full copy
+//! also fails, the catalog file omits the relation.
 
 use holdfast_source::LoggedBackup;
 use holdfast_types::{ErrorCode, Fault};
@@ -18,14 +21,15 @@ use crate::session::{Session, is_lasting, sql_state};
 pub(super) struct UnreadRelation {
     pub(super) layout: Layout,
     pub(super) fault: Fault,
-    /// Near which page reading it failed, if that is known.
+    /// The approximate page at which reading failed, if known.
     pub(super) page: Option<u32>,
 }
 
-/// Why a relation cannot be read, if the backup goes on without it.
+/// Returns `fault` as the reason to omit a relation, if the backup may continue without it.
 ///
 /// # Errors
-/// The error itself, if it passes or is none of the relation's; `FailedPrecondition` if the job is strict.
+/// `fault` itself if it is transient or not specific to the relation. `FailedPrecondition` if the
+/// job is strict.
 pub(super) fn of_relation(backup: &LoggedBackup, fault: Fault) -> Result<Fault, Fault> {
     match (is_lasting(&fault), backup.notes.is_strict()) {
         (true, false) => Ok(fault),
@@ -37,7 +41,8 @@ pub(super) fn of_relation(backup: &LoggedBackup, fault: Fault) -> Result<Fault, 
     }
 }
 
-/// Whether a backup goes on without a database that gives this error, if the server itself is well.
+/// Whether a backup may omit a database that fails with this error, provided that the server is
+/// healthy.
 pub(super) fn is_of_database(backup: &LoggedBackup, fault: &Fault) -> bool {
     let is_refused = matches!(
         fault.code,
@@ -46,10 +51,10 @@ pub(super) fn is_of_database(backup: &LoggedBackup, fault: &Fault) -> bool {
     (is_refused || is_lasting(fault)) && !backup.notes.is_strict()
 }
 
-/// Gives up the page ranges of a relation of which one, from `page` on, cannot be read.
+/// Abandons a relation's page ranges, because the range that starts at `page` cannot be read.
 ///
 /// # Errors
-/// As [`of_relation`]; what keeps it from being given up.
+/// As [`of_relation`], or any error from unpublishing the relation.
 pub(super) async fn give_up_ranges(
     member: &PostgresMember,
     backup: &LoggedBackup,
@@ -59,7 +64,7 @@ pub(super) async fn give_up_ranges(
 ) -> Result<(), Fault> {
     let fault = of_relation(backup, fault)?;
     let session = member.control(database).await?;
-    // The span is done after this: a crash of the server must not undo it.
+    // The span is complete after this, so the change must survive a server crash.
     session.execute("SET synchronous_commit = local").await?;
     hold::unpublish(&session, &hold.publication, layout.oid).await?;
     hold::note_bad_page(&session, &hold.publication, layout.oid, page).await;
@@ -71,11 +76,12 @@ pub(super) async fn give_up_ranges(
     Ok(())
 }
 
-/// Gives up the page ranges of a database that cannot be entered. Without its slot nobody takes them for read: should it come back before the end, the backup
-/// fails.
+/// Abandons the page ranges of an inaccessible database by dropping its slot, so that they cannot
+/// be mistaken for complete. If the database returns before the end, the backup fails.
 ///
 /// # Errors
-/// The error itself, if it passes or is none of the database's; what keeps it from being given up.
+/// `fault` itself if it is transient or not specific to the database, or any error from dropping
+/// the slot.
 pub(super) async fn give_up_database(
     member: &PostgresMember,
     backup: &LoggedBackup,
@@ -89,10 +95,11 @@ pub(super) async fn give_up_database(
     hold::drop_slot(&session, &hold.slot).await
 }
 
-/// A session with the server, one database of which gave an error.
+/// Opens a session in any database of the server, after one database failed with `fault`.
 ///
 /// # Errors
-/// That error, if the server does not let anybody in; what passes by itself, so that it is tried again.
+/// `fault`, if the server accepts no connection at all. A transient connection error is returned
+/// unchanged, so that it is retried.
 pub(super) async fn server_session(
     member: &PostgresMember,
     fault: Fault,
@@ -104,7 +111,7 @@ pub(super) async fn server_session(
     })
 }
 
-/// Why a relation is left out, with what mends it.
+/// Builds the finding for an omitted relation, with the reason and a remedy.
 pub(super) fn finding(database: &str, layout: &Layout, fault: Fault) -> Finding {
     let about = layout.display_name();
     let message = fault.message.strip_prefix(&format!("{about}: "));

@@ -1,4 +1,4 @@
-//! Bytes to messages.
+//! Decodes `pgoutput` messages.
 
 use bytes::{Buf, Bytes};
 use holdfast_types::{ErrorCode, Fault};
@@ -6,12 +6,12 @@ use holdfast_types::{ErrorCode, Fault};
 use super::{Cell, Column, Message, OldRow, Relation};
 use crate::layout::{Lsn, Oid};
 
-/// Why bytes are no message; the caller adds what it was.
+/// The reason that bytes are not a valid message. The caller adds the message type.
 type DecodeError = &'static str;
 
 const SHORT: DecodeError = "it ends too early";
 
-/// Reads one message. Values are slices of `bytes`, nothing is copied.
+/// Decodes one message. Its values are slices of `bytes`, so nothing is copied.
 ///
 /// # Errors
 /// [`ErrorCode::Corrupted`] if the bytes are not exactly one message of protocol version 1.
@@ -130,7 +130,7 @@ fn update(input: &mut Input) -> Result<Message, DecodeError> {
     })
 }
 
-/// The old row that a mark announces; `None` if it announces the new one.
+/// Decodes the old row that the tag `kind` announces. Returns `None` if it announces the new row.
 fn old(kind: u8, input: &mut Input) -> Result<Option<OldRow>, DecodeError> {
     match kind {
         b'K' => cells(input).map(OldRow::Key).map(Some),
@@ -178,7 +178,7 @@ fn truncate(input: &mut Input) -> Result<Message, DecodeError> {
     })
 }
 
-/// What is left of a message.
+/// The unread rest of a message.
 struct Input(Bytes);
 
 impl Input {
@@ -221,7 +221,7 @@ impl Input {
         }
     }
 
-    /// A text that ends with a zero byte, which is taken off.
+    /// Reads a zero-terminated string, without the terminator.
     fn text(&mut self) -> Result<Bytes, DecodeError> {
         let end = self.0.iter().position(|byte| *byte == 0).ok_or(SHORT)?;
         let text = self.0.split_to(end);
@@ -229,7 +229,8 @@ impl Input {
         Ok(text)
     }
 
-    /// How many of the announced items, of at least `size` bytes each, there can be in what is left.
+    /// Caps an announced count at the number of items of at least `size` bytes that fit in the
+    /// remaining input.
     fn at_most(&self, announced: u16, size: usize) -> usize {
         usize::from(announced).min(self.0.len() / size)
     }
@@ -271,7 +272,7 @@ mod tests {
         put_cells(out, old.cells());
     }
 
-    /// Written after the protocol's documentation, and only for tests.
+    /// A test-only encoder, written from the protocol's documentation.
     fn encode(message: &Message) -> Vec<u8> {
         let mut out = Vec::new();
         match message {

@@ -1,4 +1,4 @@
-//! A database: the way in, the right to publish, large objects, and its relations.
+//! Checks a database: access, the privilege to publish, large objects and relations.
 
 use holdfast_env::Env;
 use holdfast_types::{Fault, TableName, Target, TargetIndex};
@@ -63,7 +63,7 @@ pub(super) async fn look(
     let dsn = dsn.with_database(&database.name);
     match inside(env, &dsn, database, request, &mut report).await {
         Ok(session) => reuse(session),
-        // Catalog names that are not UTF-8 can be told by this state, and by nothing else before they are read.
+        // This SQLSTATE is the only sign of catalog names that are not UTF-8, before they are read.
         Err(fault) if fault.message.contains("22021") => report.findings.push(
             Finding::new(
                 Severity::Blocks,
@@ -137,7 +137,7 @@ async fn inside(
     Ok(session)
 }
 
-/// Publications of Holdfast that no slot reads.
+/// Reports Holdfast publications that no slot reads.
 async fn publications(session: &Session) -> Result<Vec<Finding>, Fault> {
     if session.info().in_recovery {
         // The slots are on the primary.
@@ -162,8 +162,8 @@ async fn publications(session: &Session) -> Result<Vec<Finding>, Fault> {
     Ok(findings.collect())
 }
 
-/// Whether the server has room for the locks of `pg_dump`, which takes one for each table and keeps them until it ends. With exclusions it takes fewer, and is
-/// tried.
+/// Checks that the server can hold the locks of `pg_dump`, which locks every table until it ends.
+/// With exclusions it needs fewer, so a shortage is only a warning.
 async fn locks(
     session: &Session,
     database: &str,
@@ -191,7 +191,7 @@ async fn locks(
     Ok(Some(finding.mend(room.mend(tables))))
 }
 
-/// Sequences that cannot be read: those of tables that are covered, and those that are covered themselves.
+/// Reports the unreadable sequences that are covered themselves or serve a covered table.
 async fn sequences(
     session: &Session,
     target: &Target,

@@ -1,4 +1,4 @@
-//! Whether a connection is a session of its own, or shares the server's with others.
+//! Detects a pooler that shares server connections between clients.
 
 use holdfast_env::Env;
 use holdfast_types::Fault;
@@ -7,15 +7,16 @@ use super::report::{Finding, Severity};
 use crate::dsn::Dsn;
 use crate::session::{Purpose, Session};
 
-/// How many transactions each of two open sessions does while the other waits.
+/// The number of transactions that each of two open sessions runs, in turn.
 const ROUNDS: usize = 3;
 
-/// Two open sessions that are served by one backend in turn are behind a pooler that shares connections: settings, snapshots and locks would wander.
-/// (That the numbers of backends differ from what the greeting said proves nothing: providers' proxies replace them.)
+/// Detects a pooler that shares connections, where one backend serves two open sessions in turn.
+/// Settings, snapshots and locks would then move between sessions. A pid that differs from the one
+/// sent at login proves nothing, because providers' proxies replace it.
 pub(super) async fn look(env: &Env, dsn: &Dsn, first: &Session) -> Result<Vec<Finding>, Fault> {
     let second = match Session::connect(env, dsn, Purpose::Control).await {
         Ok(session) => session,
-        // The settings did not hold.
+        // The session's settings did not persist.
         Err(fault) if fault.code == holdfast_types::ErrorCode::Unsupported => {
             return Ok(vec![shared(&fault.message)]);
         }

@@ -1,14 +1,14 @@
-//! How managed PostgreSQL differs in what mends a finding.
+//! Provider-specific remedies for managed PostgreSQL services.
 
 use holdfast_types::Fault;
 
 use crate::identifier::quote;
 use crate::session::Session;
 
-/// Who runs the server, as far as its settings tell.
+/// The server's operator, as inferred from its settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Provider {
-    /// The user.
+    /// A self-managed server.
     Own,
     /// Amazon RDS or Aurora.
     Amazon,
@@ -40,7 +40,7 @@ impl Provider {
         })
     }
 
-    /// How to get `wal_level = logical`.
+    /// Returns the remedy that sets `wal_level = logical`.
     pub(super) fn logical_log(self) -> &'static str {
         match self {
             Self::Own => "ALTER SYSTEM SET wal_level = 'logical'; -- then restart the server",
@@ -54,7 +54,7 @@ impl Provider {
         }
     }
 
-    /// How to raise a setting that needs a restart.
+    /// Returns the remedy that raises a setting that needs a restart.
     pub(super) fn raise(self, setting: &str, value: i64) -> String {
         match self {
             Self::Own => {
@@ -70,7 +70,7 @@ impl Provider {
         }
     }
 
-    /// How a role gets to make replication slots.
+    /// Returns the remedy that lets a role create replication slots.
     pub(super) fn replication_right(self, role: &str) -> String {
         match self {
             Self::Amazon => format!("GRANT rds_replication TO {};", quote(role)),

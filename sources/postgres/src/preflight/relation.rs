@@ -1,4 +1,4 @@
-//! A relation: whether it can be read whole, and how its rows are backed up.
+//! Checks whether a relation is fully readable, and how its rows are backed up.
 
 use super::report::{Finding, RelationReport, Severity};
 use crate::catalog::RelationFacts;
@@ -6,7 +6,8 @@ use crate::identifier::{qualified, quote};
 use crate::layout::{DefinitionReason, Handling, WholeReason};
 use crate::session::Session;
 
-/// A relation that is copied whole under the exact snapshot holds it for about a minute a few GiB.
+/// The size in bytes from which a full copy causes a warning. Copying holds the final snapshot for
+/// about a minute per few GiB.
 const LARGE_BYTES: u64 = 1 << 30;
 
 pub(super) fn look(session: &Session, facts: RelationFacts) -> RelationReport {
@@ -48,7 +49,8 @@ fn note(facts: &RelationFacts, message: impl Into<String>) -> Finding {
     Finding::new(Severity::Note, facts.layout.display_name(), message)
 }
 
-/// What the role lacks to read a table, and to take its definition: pg_dump locks each table that it writes down, also a partitioned one.
+/// Reports the privileges that the role lacks to read a table and dump its definition. pg_dump
+/// locks each table that it dumps, including partitioned ones.
 fn rights(facts: &RelationFacts, role: &str) -> Vec<Finding> {
     let is_locked = match facts.layout.handling {
         Handling::Keyed | Handling::Whole(_) => true,
@@ -70,7 +72,7 @@ fn rights(facts: &RelationFacts, role: &str) -> Vec<Finding> {
     }
 }
 
-/// What the role lacks to read something that has this schema and name.
+/// Reports the privileges that the role lacks to read the named object.
 pub(crate) fn missing(
     (kind, schema, name): (&str, &str, &str),
     may_use: bool,
@@ -96,7 +98,7 @@ pub(crate) fn missing(
     findings
 }
 
-/// Rows of a table that the role would not see.
+/// Builds the finding for a table whose rows are hidden by row-level security.
 pub(crate) fn hidden(schema: &str, name: &str, role: &str) -> Finding {
     let what = "row-level security hides rows from the role, so that a backup would miss them";
     let mend = format!("ALTER ROLE {} BYPASSRLS;", quote(role));

@@ -1,4 +1,4 @@
-//! What a preflight found.
+//! The report of a preflight check.
 
 use holdfast_types::Target;
 use serde::Serialize;
@@ -8,17 +8,19 @@ use std::fmt;
 use crate::coverage::covered;
 use crate::layout::{Handling, Layout, Oid, WholeReason};
 
-/// What follows from a finding.
+/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// It is handled; good to know.
+    /// Holdfast handles it. This is only informational.
     Note,
-    /// It works, at a price or a risk.
+    /// The backup works, but with a cost or a risk.
     Warning,
-    /// There is no log mode: no incrementals, no history, no backup without a long snapshot.
+    /// Log mode is unavailable, so there are no incrementals, no history, and every backup needs a
+    /// long snapshot.
     NoLog,
-    /// The object cannot be backed up: a backup leaves it out and goes on, unless nothing else is wanted of it.
+    /// The object cannot be backed up. A backup omits it and continues, unless nothing else was
+    /// requested.
     Blocks,
 }
 
@@ -33,16 +35,16 @@ impl Severity {
     }
 }
 
-/// One thing that was found.
+/// One row of the report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// What follows.
+    /// The severity.
     pub severity: Severity,
-    /// The object: a setting, a role, a relation, a column.
+    /// The affected object: a setting, role, relation or column.
     pub about: String,
-    /// What was found, and what follows from it.
+    /// A description of the finding and its consequence.
     pub message: String,
-    /// The statement or step that mends it.
+    /// The statement or step that fixes it.
     pub mend: Option<String>,
 }
 
@@ -86,40 +88,41 @@ impl fmt::Display for Finding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Page ranges and the change stream: incrementals, history, no long snapshot.
+    /// Page ranges and the change log. This allows incrementals and history, and needs no long
+    /// snapshot.
     Log,
     /// One snapshot, held from beginning to end: full backups only.
     Snapshot,
 }
 
-/// A relation, and what was found.
+/// The report for one relation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RelationReport {
-    /// Its layout, with the handling that it will get.
+    /// The layout, with the handling that the relation will get.
     pub layout: Layout,
-    /// Bytes of its rows on the server's disk.
+    /// The size of the rows on the server's disk, in bytes.
     pub bytes: u64,
-    /// Bytes of its heap alone.
+    /// The size of the heap alone, in bytes.
     pub heap_bytes: u64,
-    /// The table that it is a partition of.
+    /// The parent table, if this is a partition.
     pub partition_of: Option<Oid>,
-    /// What was found.
+    /// The findings about the relation.
     pub findings: Vec<Finding>,
 }
 
-/// A database, and what was found.
+/// The report for one database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct DatabaseReport {
-    /// Its name.
+    /// The database's name.
     pub name: String,
-    /// What was found of the database itself.
+    /// The findings about the database itself.
     pub findings: Vec<Finding>,
-    /// Its relations.
+    /// The reports for the database's relations.
     pub relations: Vec<RelationReport>,
 }
 
 impl DatabaseReport {
-    /// What keeps all of the database from being backed up.
+    /// Returns the finding that blocks the whole database, if any.
     #[must_use]
     pub fn obstacle(&self) -> Option<&Finding> {
         let about = about_database(&self.name);
@@ -127,7 +130,7 @@ impl DatabaseReport {
         findings.find(|finding| finding.severity == Severity::Blocks && finding.about == about)
     }
 
-    /// Its relations that a target covers.
+    /// Returns the relations that `target` covers.
     pub fn covered(&self, target: &Target) -> impl Iterator<Item = &RelationReport> {
         let relations = self.relations.iter().map(|relation| {
             let layout = &relation.layout;
@@ -139,23 +142,23 @@ impl DatabaseReport {
     }
 }
 
-/// How findings name a database.
+/// Returns a database's name as it appears in findings.
 pub(super) fn about_database(name: &str) -> String {
     format!("database {name}")
 }
 
-/// A member, and what was found.
+/// The report for one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Report {
     /// `server_version_num`.
     pub version: u32,
-    /// The role that looked.
+    /// The role that ran the check.
     pub role: String,
-    /// The mode that the member gets.
+    /// The mode in which the member is backed up.
     pub mode: Mode,
-    /// Why it is not log mode; empty if it is.
+    /// The reasons for not using log mode. Empty in log mode.
     pub reasons: Vec<String>,
-    /// What was found of the server.
+    /// The findings about the server.
     pub findings: Vec<Finding>,
     /// The databases.
     pub databases: Vec<DatabaseReport>,
@@ -174,13 +177,13 @@ impl Report {
         self.findings.iter().chain(databases)
     }
 
-    /// What cannot be backed up.
+    /// Returns the findings that block a backup.
     pub fn blocking(&self) -> impl Iterator<Item = &Finding> {
         self.all_findings()
             .filter(|finding| finding.severity == Severity::Blocks)
     }
 
-    /// Decides on the mode, and on what follows for the relations.
+    /// Chooses the mode, and adjusts the relations' handling to it.
     pub(super) fn settle(&mut self, snapshot_wanted: bool) {
         let against = self
             .all_findings()
@@ -208,7 +211,7 @@ impl Report {
 }
 
 impl fmt::Display for Report {
-    /// As `holdfast source check` prints it.
+    /// Formats the report as `holdfast source check` prints it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mode = match self.mode {
             Mode::Log => "log mode",

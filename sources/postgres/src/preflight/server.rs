@@ -1,4 +1,4 @@
-//! The server: version, log level, rights, room.
+//! Checks the server: version, WAL level, privileges and capacity.
 
 use holdfast_env::Env;
 use holdfast_types::Fault;
@@ -13,13 +13,13 @@ use crate::identifier::literal;
 use crate::replication::ReplicationSession;
 use crate::session::{CLIENTS, NEWEST, Session};
 
-/// A transaction that has written for this long is named: a hold waits for its end.
+/// The age in seconds at which a writing transaction is reported, because a hold must wait for it.
 const LONG_SECONDS: f64 = 300.0;
 
-/// A limit on a slot's log below this is easily passed while a backup runs.
+/// A running backup easily exceeds a slot WAL limit below this, in MB.
 const SMALL_KEEP_MB: i64 = 1024;
 
-/// `$CLIENTS` is put in.
+/// Selects the server's settings and usage. `$CLIENTS` is replaced before use.
 const FACTS: &str = "
 SELECT pg_catalog.current_setting('wal_level'),
        r.rolreplication OR r.rolsuper OR coalesce((SELECT pg_catalog.pg_has_role(m.oid, 'USAGE') FROM pg_catalog.pg_roles m
@@ -39,7 +39,7 @@ SELECT pg_catalog.current_setting('wal_level'),
        pg_catalog.current_setting('effective_wal_level', true) IS NOT NULL
 FROM pg_catalog.pg_roles r WHERE r.rolname = current_user";
 
-/// Looks at the server; `databases` is how many slots a backup takes.
+/// Checks the server. `databases` is the number of slots that a backup needs.
 pub(super) async fn look(
     env: &Env,
     dsn: &Dsn,
@@ -77,7 +77,8 @@ pub(super) async fn look(
     room(&row, provider, databases, &mut findings);
     connections(&row, request, &mut findings);
     limits(&row, &mut findings);
-    // All else being well, the door itself is tried: poolers and proxies keep it closed.
+    // If nothing else prevents log mode, try a replication connection, because poolers and proxies
+    // may block it.
     if !findings
         .iter()
         .any(|finding| finding.severity >= Severity::NoLog)
@@ -100,7 +101,7 @@ async fn try_replication(env: &Env, dsn: &Dsn) -> Result<(), Fault> {
 
 fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
     let level: &str = row.get(0);
-    // A server of version 19 or later raises it while there is a logical slot.
+    // Version 19 and later raise the level automatically while a logical slot exists.
     let raised_by_itself: bool = row.get(12);
     if level != "logical" && !(level == "replica" && raised_by_itself) {
         let message = format!("it is {level}, so that the log cannot be decoded into changes");
@@ -120,7 +121,7 @@ fn replication_right(row: &Row, provider: Provider, role: &str, findings: &mut V
 }
 
 fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Finding>) {
-    // One slot a database, and one for a moment at its end.
+    // Each database needs one slot, and the final snapshot briefly needs another.
     let needed = i64::try_from(databases)
         .unwrap_or(i64::MAX)
         .saturating_add(1);
@@ -206,7 +207,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Transactions that a hold would wait for.
+/// Reports the transactions that a hold would wait for.
 async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
     let prepared = session
         .query(
@@ -249,10 +250,11 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
-/// A slot that nobody reads and that keeps this much log is named: the disk is the server's, whoever made the slot.
+/// The retained WAL at which an inactive slot is reported, in bytes. Any slot can fill the server's
+/// disk, regardless of its creator.
 const LARGE_LOG_BYTES: i64 = 1 << 30;
 
-/// Slots that nobody reads now and that keep much log.
+/// Reports inactive slots that retain a lot of WAL.
 async fn idle_slots(session: &Session) -> Result<Vec<Finding>, Fault> {
     let rows = session
         .query(

@@ -9,7 +9,7 @@ use postgres_protocol::message::frontend;
 use super::wire::{BackendKey, Wire, malformed};
 use crate::dsn::{Binding, Dsn};
 
-/// Logs in, and gives what names the backend.
+/// Logs in, and returns the key that identifies the backend.
 pub(super) async fn log_in(
     wire: &mut Wire,
     dsn: &Dsn,
@@ -60,7 +60,7 @@ pub(super) async fn log_in(
     }
 }
 
-/// SCRAM-SHA-256; gives whether it was bound to the channel.
+/// Authenticates with SCRAM-SHA-256. Returns whether channel binding was used.
 async fn scram(wire: &mut Wire, dsn: &Dsn, body: &AuthenticationSaslBody) -> Result<bool, Fault> {
     let offered: Vec<&str> = body
         .mechanisms()
@@ -75,7 +75,8 @@ async fn scram(wire: &mut Wire, dsn: &Dsn, body: &AuthenticationSaslBody) -> Res
             sasl::SCRAM_SHA_256_PLUS,
             sasl::ChannelBinding::tls_server_end_point(digest),
         ),
-        // We could and the server cannot: saying so lets it see whether somebody in between took the offer away.
+        // The client supports channel binding but the server did not offer it. Stating that lets
+        // the server detect a downgrade by a man in the middle.
         Some(_) => (sasl::SCRAM_SHA_256, sasl::ChannelBinding::unrequested()),
         None => (sasl::SCRAM_SHA_256, sasl::ChannelBinding::unsupported()),
     };

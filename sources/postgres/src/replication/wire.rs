@@ -1,4 +1,4 @@
-//! Messages of the protocol over a stream.
+//! Sends and receives protocol messages over a stream.
 
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
@@ -12,17 +12,17 @@ use tokio_postgres::error::SqlState;
 use crate::dsn::Dsn;
 use crate::session::{Channel, Stream, open, server_fault};
 
-/// The longest message that is taken: commands here answer with one short row.
+/// The maximum message length, in bytes. The commands used here return one short row.
 const LONGEST_MESSAGE: usize = 1 << 20;
 
-/// What names a backend when its statement is to be cancelled.
+/// The key that identifies a backend in a cancel request.
 #[derive(Clone, Copy, Default)]
 pub(super) struct BackendKey {
     pub(super) pid: i32,
     pub(super) secret: i32,
 }
 
-/// Asks the server to cancel what a backend does.
+/// Asks the server to cancel a backend's current statement.
 pub(super) async fn cancel(env: &Env, dsn: &Dsn, key: BackendKey) -> Result<(), Fault> {
     let mut wire = Wire::open(env, dsn).await?;
     wire.send(|buffer| {
@@ -30,11 +30,11 @@ pub(super) async fn cancel(env: &Env, dsn: &Dsn, key: BackendKey) -> Result<(), 
         Ok(())
     })
     .await?;
-    // The server closes the connection when it has taken the request.
+    // The server closes the connection once it has received the request.
     wire.fill().await.or(Ok(()))
 }
 
-/// A stream of messages. A future that is dropped in the middle leaves it in an unknown state: drop it too.
+/// A stream of messages. Cancelling a call leaves it in an unknown state, so drop it in that case.
 pub(super) struct Wire {
     stream: Stream,
     pub(super) channel: Channel,
@@ -53,7 +53,7 @@ impl Wire {
         })
     }
 
-    /// Sends what `write` writes.
+    /// Sends the bytes that `write` produces.
     pub(super) async fn send(
         &mut self,
         write: impl FnOnce(&mut BytesMut) -> std::io::Result<()>,
@@ -67,7 +67,8 @@ impl Wire {
         self.stream.flush().await.map_err(|error| broken(&error))
     }
 
-    /// The next message that says something: an error is an `Err`, notices and settings are passed over.
+    /// Receives the next message, skipping notices and parameter updates. A server error becomes an
+    /// `Err`.
     pub(super) async fn receive(&mut self) -> Result<Message, Fault> {
         loop {
             let message = Message::parse(&mut self.input).map_err(|error| malformed(&error))?;
@@ -97,7 +98,7 @@ impl Wire {
         }
     }
 
-    /// Runs a command; gives its last row's fields as text, empty if it has none.
+    /// Runs a command. Returns the fields of its last row as text, or nothing if it returns no row.
     pub(super) async fn command(&mut self, sql: &str) -> Result<Vec<Option<String>>, Fault> {
         self.send(|buffer| frontend::query(sql, buffer)).await?;
         let mut row = Vec::new();
@@ -115,7 +116,8 @@ impl Wire {
                 }
                 Ok(Message::ReadyForQuery(_)) => break,
                 Ok(_) => {}
-                // After an error of the command the server is ready again; after one of the connection it is not.
+                // After a command error, wait until the server is ready again. After a connection
+                // error it never will be.
                 Err(fault) if failure.is_none() && fault.code != ErrorCode::Unavailable => {
                     failure = Some(fault);
                 }

@@ -1,5 +1,5 @@
-//! Checks that call functions wait until all rows are there: such a function may look into tables that are not loaded yet. So do foreign keys of
-//! extensions' own tables.
+//! Defers check constraints that call functions until all rows are loaded, because a function may
+//! read tables that are still empty. Foreign keys of extension tables are deferred too.
 
 use super::progress::RestoreProgress;
 use super::refused::StepFallback;
@@ -13,14 +13,17 @@ use crate::text_row::{ask, run};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
-/// The mark after which no check is taken away any more: later ones are those that were put back.
+/// The mark that checks have been removed. Any check that exists after it was added back, and must
+/// stay.
 const AWAY: &str = "phase/checks taken away";
 
-/// Before the mark of a check, and with a note: under which search path its functions run, and what it uses.
+/// The prefix for a check's lookup mark. Its note has the search path of the check's functions, and
+/// the objects that the check uses.
 const LOOKUP: &str = "lookup/";
 
-/// Checks of tables and domains, without those of extensions. Inherited ones go and come with their parent's. Those whose text is not to be had,
-/// because it holds bytes that are no characters, stay.
+/// Selects the checks of tables and domains, except those of extensions. Inherited checks are
+/// removed and added with their parent's. A check whose text contains invalid characters cannot be
+/// read, and stays.
 const CHECKS: &str = "SELECT CASE WHEN c.contypid <> 0 \
        THEN (SELECT format('ALTER DOMAIN %I.%I', n.nspname, t.typname) FROM pg_catalog.pg_type AS t \
              JOIN pg_catalog.pg_namespace AS n ON n.oid = t.typnamespace WHERE t.oid = c.contypid) \
@@ -37,8 +40,9 @@ const CHECKS: &str = "SELECT CASE WHEN c.contypid <> 0 \
        AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.deptype = 'e' AND e.objid IN (c.conrelid, c.contypid) \
          AND e.classid IN ('pg_catalog.pg_class'::pg_catalog.regclass, 'pg_catalog.pg_type'::pg_catalog.regclass))";
 
-/// Of these the ones that may refuse rows which they once let in: they depend on a function or operator of the user's, or by their text on the
-/// time, the role, the database's name or a setting.
+/// Filters for the checks that may reject rows that they once accepted. They depend on a
+/// user-defined function or operator, or their text refers to the time, the role, the database's
+/// name or a setting.
 const MAY_REFUSE: &str = "AND (pg_catalog.pg_get_constraintdef(c.oid) ~* '(current_|user|date|time|now\\(|age\\(|random|setting|privilege|pg_)' OR EXISTS (SELECT FROM pg_catalog.pg_depend AS d \
          WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND d.objid = c.oid \
            AND d.refclassid IN ('pg_catalog.pg_proc'::pg_catalog.regclass, 'pg_catalog.pg_operator'::pg_catalog.regclass) \
@@ -46,7 +50,8 @@ const MAY_REFUSE: &str = "AND (pg_catalog.pg_get_constraintdef(c.oid) ~* '(curre
            AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.classid = d.refclassid AND e.objid = d.refobjid \
              AND e.deptype = 'e')))";
 
-/// Foreign keys between the tables of extensions that hold rows of the user's. `CREATE EXTENSION` makes them, and the rows come in any order.
+/// Selects the foreign keys between extension tables that hold user rows. `CREATE EXTENSION`
+/// creates them, but the rows are loaded in any order.
 const CONFIGURATION_KEYS: &str = "SELECT format('ALTER TABLE %I.%I', n.nspname, r.relname), quote_ident(c.conname), pg_catalog.pg_get_constraintdef(c.oid), \
        c.oid, n.nspname, r.relname \
      FROM pg_catalog.pg_constraint AS c JOIN pg_catalog.pg_class AS r ON r.oid = c.conrelid \
@@ -60,8 +65,8 @@ const PLACE: &str = "(SELECT n.nspname FROM pg_catalog.pg_namespace AS n WHERE n
      (SELECT typnamespace FROM pg_catalog.pg_type WHERE oid = c.contypid)))";
 
 impl WorkDatabase {
-    /// Takes the checks away that may refuse rows, after the tables were made and before rows come. Their functions run under the search paths of their
-    /// tables and domains.
+    /// Removes the checks that may reject rows. Call this after creating the tables and before
+    /// loading. The checks' functions run under the search paths of their tables and domains.
     pub(super) async fn take_checks_away(
         &self,
         session: &Session,
@@ -76,19 +81,21 @@ impl WorkDatabase {
         self.marks.flush(session, "checks taken away").await
     }
 
-    /// Takes all other checks away too, because one refused a row. `false` if there was none.
+    /// Removes all remaining checks, because one rejected a row. Returns `false` if there were
+    /// none.
     pub(super) async fn take_all_checks_away(&self) -> Result<bool, Fault> {
         let session = self.open().await?;
-        // Those that run functions are gone already.
+        // The checks that call functions are already gone.
         let taken = self.take_away(&session, ("", ""), &BTreeMap::new()).await;
-        // Several sessions may meet the same check: whoever comes second finds it gone.
+        // Several sessions may try to remove the same check, and the later ones find it gone.
         match taken {
             Err(fault) if !fault.is_retryable() => Ok(true),
             other => other,
         }
     }
 
-    /// Takes checks away that fulfil a condition, and in a whole database also the keys that a further query names.
+    /// Removes the checks that match `condition`. In a whole database, also removes the foreign
+    /// keys that the query `keys` selects.
     async fn take_away(
         &self,
         session: &Session,
@@ -105,7 +112,8 @@ impl WorkDatabase {
                 format!("{CHECKS} {condition} AND {PLACE} IN ({})", names.join(", "))
             }
         };
-        // Once a parent's check is gone, a child's own is no longer inherited and is found in the next round.
+        // Once a parent's check is removed, a child's own check is no longer inherited, and the
+        // next round finds it.
         loop {
             let checks = ask(session, context, &checks).await?;
             if checks.is_empty() {
@@ -147,8 +155,8 @@ impl WorkDatabase {
         Ok(number > first)
     }
 
-    /// Puts the checks back, in the opposite order, and lets them see all rows. One that the rows do not satisfy stays without
-    /// validation, with a problem: the source held them so.
+    /// Adds the checks back in reverse order, and validates them. A check that the rows violate
+    /// stays `NOT VALID` and is reported, because the source had the same rows.
     pub(super) async fn put_checks_back(
         &self,
         progress: &dyn RestoreProgress,
@@ -158,7 +166,8 @@ impl WorkDatabase {
         let done = self.marks.with_prefix(&session, "back/").await?;
         let lookups = self.marks.notes(&session, LOOKUP).await?;
         let lookups: BTreeMap<String, String> = lookups.into_iter().collect();
-        // All are added before the first is validated: a parent's takes the children's along.
+        // Add all checks before validating any, because validating a parent's check also covers its
+        // children's.
         notes.reverse();
         let total = notes.len();
         let (adds, validations): (Vec<_>, Vec<_>) = notes

@@ -1,4 +1,4 @@
-//! Restores a whole database under a hidden name, and gives it its name at the end.
+//! Restores a whole database under a hidden name, and renames it at the end.
 
 use super::indexes::IndexLimits;
 use super::marks::Marks;
@@ -17,22 +17,24 @@ use crate::text_row::{ask, run};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
-/// A database that is being restored. Every method can be called again after a failure or a crash, and then goes on.
+/// A database that is being restored. Every method can be called again after a failure or a crash,
+/// and resumes where it stopped.
 ///
-/// The order: [`create`](Self::create), [`before`](Self::before), rows through [`session`](Self::session), large objects and sequences,
-/// [`indexes`](Self::indexes), [`after`](Self::after), [`fill`](Self::fill), [`finish`](Self::finish),
+/// The order is: [`create`](Self::create), [`before`](Self::before), rows through
+/// [`session`](Self::session), large objects and sequences, [`indexes`](Self::indexes),
+/// [`after`](Self::after), [`fill`](Self::fill), [`finish`](Self::finish),
 /// [`publish`](Self::publish).
 #[derive(Debug, Clone)]
 pub struct DatabaseRestore {
     pub(super) work_db: WorkDatabase,
     pub(super) facts: DatabaseFacts,
     pub(super) name: String,
-    /// The name that it gets if another database that is not empty has that one.
+    /// The fallback name, used if a non-empty database already has `name`.
     pub(super) spare: Option<String>,
 }
 
 impl DatabaseRestore {
-    /// A restore of the database that `facts` describe, to be called `name`.
+    /// Creates a restore of the database that `facts` describes, with the final name `name`.
     #[must_use]
     pub fn new(
         target: Target,
@@ -57,7 +59,8 @@ impl DatabaseRestore {
         }
     }
 
-    /// Gives the database this name if another database that is not empty has its own: nobody else may ever get it.
+    /// Sets the fallback name, used if a non-empty database already has the final name. No other
+    /// database may ever get it.
     #[must_use]
     pub fn or_named(mut self, spare: impl Into<String>) -> Self {
         self.spare = Some(spare.into());
@@ -70,17 +73,17 @@ impl DatabaseRestore {
         &self.work_db.marks
     }
 
-    /// The hidden name; the final one if the database is restored in place.
+    /// Returns the hidden name, or the final name if the database is restored in place.
     #[must_use]
     pub fn hidden(&self) -> &str {
         &self.work_db.database
     }
 
-    /// Makes the hidden database, empty. Its tablespace is the source's where the target has one of that name. With `owners` objects in it are given to
-    /// their owners.
+    /// Creates the empty hidden database, in the source's tablespace if the target has one of that
+    /// name. With `owners`, its objects are assigned to their owners.
     ///
     /// # Errors
-    /// `AlreadyExists` if a database that holds something has the final name; what the server says.
+    /// `AlreadyExists` if a non-empty database has the final name, or a server error.
     pub async fn create(&self, owners: bool) -> Result<(), Fault> {
         let session = self.work_db.target.maintenance().await?;
         if self.is_in_place() {
@@ -114,8 +117,9 @@ impl DatabaseRestore {
         self.work_db.marks.create(&inside).await
     }
 
-    /// Gives the hidden database to its owner, if the role that restores keeps its rights in it. Nobody but a superuser can give what is in schema `public`
-    /// to a role that may not make anything there, and only the owner of the database may.
+    /// Assigns the hidden database to its owner, if the restoring role keeps its privileges in it.
+    /// Only a superuser can assign objects in `public` to a role that may not create any there, and
+    /// only the database's owner may create them.
     async fn give_to_owner(&self, session: &Session) -> Result<(), Fault> {
         let context = "cannot give the hidden database to its owner";
         let owner = &self.facts.owner;
@@ -129,16 +133,16 @@ impl DatabaseRestore {
         let (database, owner) = (quote(self.hidden()), quote(owner));
         let sql = format!("ALTER DATABASE {database} OWNER TO {owner}");
         match run(session, context, &sql).await {
-            // It is tried once more at the end, and is a problem then.
+            // This is retried at the end, where a failure is reported as a problem.
             Err(fault) if !fault.is_retryable() => Ok(()),
             other => other,
         }
     }
 
-    /// Makes everything that comes before the rows.
+    /// Creates all objects that precede the rows.
     ///
     /// # Errors
-    /// What the server says, naming the object.
+    /// A server error, naming the object.
     pub async fn before(&self, plan: &Plan, progress: &dyn RestoreProgress) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
         if !self.facts.has_public {
@@ -185,26 +189,27 @@ impl DatabaseRestore {
             .await
     }
 
-    /// A session that loads rows, large objects and sequences.
+    /// Opens a session for loading rows, large objects and sequences.
     ///
     /// # Errors
-    /// What opening a session gives.
+    /// The session cannot be opened.
     pub async fn session(&self) -> Result<Session, Fault> {
         self.work_db.open_as_application().await
     }
 
-    /// Puts all checks off until the rows are there, because one refused a row. `false` if there was none.
+    /// Defers all checks until the rows are loaded, because one rejected a row. Returns `false` if
+    /// there were none.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub async fn put_checks_off(&self) -> Result<bool, Fault> {
         self.work_db.take_all_checks_away().await
     }
 
-    /// Builds the indexes, and the constraints that rest on them.
+    /// Builds the indexes, and the constraints that use them.
     ///
     /// # Errors
-    /// What the server says, naming the index.
+    /// A server error, naming the index.
     pub async fn indexes(
         &self,
         plan: &Plan,
@@ -214,10 +219,11 @@ impl DatabaseRestore {
         self.work_db.indexes(&plan.indexes, limits, progress).await
     }
 
-    /// Makes what comes after rows and indexes: foreign keys, triggers, rules, policies, publications; and puts checks back.
+    /// Adds the deferred checks back, and creates the objects that follow rows and indexes: foreign
+    /// keys, triggers, rules, policies and publications.
     ///
     /// # Errors
-    /// What the server says, naming the object.
+    /// A server error, naming the object.
     pub async fn after(
         &self,
         plan: &Plan,
@@ -228,10 +234,11 @@ impl DatabaseRestore {
         self.work_db.after(&plan.after, limits, progress).await
     }
 
-    /// Comments and rights, then materialized views (whose queries need the rights), then statistics for the planner.
+    /// Applies comments and privileges, then refreshes materialised views, whose queries need the
+    /// privileges. Finally collects planner statistics.
     ///
     /// # Errors
-    /// What the server says, naming the object.
+    /// A server error, naming the object.
     pub async fn fill(
         &self,
         plan: &Plan,
@@ -265,11 +272,12 @@ impl DatabaseRestore {
         Ok(())
     }
 
-    /// Makes the event triggers and takes the marks away, at once: from here on the database holds what the source held, and
-    /// nothing else.
+    /// Creates the event triggers and drops the marks in one transaction. Afterwards the database
+    /// contains only the source's objects.
     ///
     /// # Errors
-    /// What the server says, unless that is for good: an event trigger that it refuses is a problem.
+    /// A transient server error. An event trigger that the server permanently rejects is reported
+    /// as a problem.
     pub async fn finish(&self, plan: &Plan, progress: &dyn RestoreProgress) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
         if !self.work_db.marks.exist(&session).await? {

@@ -1,5 +1,5 @@
-//! Unique indexes over rows that share keys. A C library that sorts otherwise than before leaves such rows behind: the index no longer
-//! finds the first one when the second comes.
+//! Builds unique indexes over rows with duplicate keys. A change in the C library's sort order can
+//! cause such rows, because the index no longer finds the first row when the second is inserted.
 
 use crate::identifier::literal;
 use crate::schema::UniqueIndex;
@@ -7,8 +7,8 @@ use crate::session::Session;
 use crate::text_row::{LONG_DEADLINE, ask, ask_within, run};
 use holdfast_types::Fault;
 
-/// Builds the index for whatever rows there are; `is_unique` then calls it unique, as the source does. What follows in its definition may
-/// count on that.
+/// Builds the index without checking uniqueness. With `is_unique`, then marks it as unique, as at
+/// the source, because the rest of its definition may depend on that.
 pub(super) async fn build(
     session: &Session,
     context: &str,
@@ -27,7 +27,7 @@ pub(super) async fn build(
     run(session, context, &sql).await
 }
 
-/// How many keys of an index are in more than one row.
+/// Counts the keys of an index that occur in more than one row.
 pub(super) async fn count_shared_keys(
     session: &Session,
     context: &str,

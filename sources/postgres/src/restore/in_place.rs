@@ -1,7 +1,8 @@
-//! Restores into an empty database that exists, for a role that may not create one: all that some providers give.
+//! Restores into an existing empty database, for a role that may not create one. Some providers
+//! offer nothing else.
 //!
-//! Everything in the database is the restore's until it is published. A schema without contents says so: a restore that is thrown away
-//! empties the database again.
+//! Everything in the database belongs to the restore until it is published. An empty marker schema
+//! records this, so that discarding the restore empties the database again.
 
 use super::database::DatabaseRestore;
 use super::target::Target;
@@ -14,11 +15,12 @@ use holdfast_types::{ErrorCode, Fault};
 
 const CONTEXT: &str = "cannot restore into the database that exists";
 
-/// What follows the name of the schema with the marks in that of the schema which says that everything is the restore's.
+/// The suffix that turns the name of the marks schema into that of the marker schema, which claims
+/// the whole database for the restore.
 const EVERYTHING: &str = "_everything";
 
 impl DatabaseRestore {
-    /// Restores into the database that has the name already.
+    /// Restores into the existing database that has the final name.
     #[must_use]
     pub fn in_place(mut self) -> Self {
         self.work_db.database.clone_from(&self.name);
@@ -33,10 +35,11 @@ impl DatabaseRestore {
         format!("{}{EVERYTHING}", self.work_db.marks.schema())
     }
 
-    /// Looks whether everything can go into the empty database that has the name, and says what will be different there.
+    /// Checks that the existing empty database can receive the restore, and describes what will
+    /// differ.
     ///
     /// # Errors
-    /// What keeps it from that; what the server says.
+    /// The reason that it cannot, or a server error.
     pub(super) async fn look_in_place(&self, maintenance: &Session) -> Result<String, Fault> {
         let (target, name) = (&self.work_db.target, &self.name);
         let shown = name.escape_debug();
@@ -66,7 +69,7 @@ impl DatabaseRestore {
         ))
     }
 
-    /// Makes the empty database the restore's, and closes it to everybody.
+    /// Claims the empty database for the restore, and revokes public access.
     pub(super) async fn occupy(&self, maintenance: &Session) -> Result<(), Fault> {
         self.look_in_place(maintenance).await?;
         let session = self.work_db.open().await?;
@@ -85,7 +88,7 @@ impl DatabaseRestore {
         run(&session, CONTEXT, &sql).await
     }
 
-    /// Lets the database be what it is: nothing in it is the restore's any more.
+    /// Releases the restore's claim on the database.
     pub(super) async fn let_go(&self) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
         let sql = format!("DROP SCHEMA IF EXISTS {}", quote(&self.sign()));
@@ -101,13 +104,13 @@ async fn is_occupied(session: &Session, sign: &str) -> Result<bool, Fault> {
     Ok(!ask(session, CONTEXT, &sql).await?.is_empty())
 }
 
-/// Why rows of a database cannot be in another one.
+/// Describes an encoding mismatch, which prevents loading the rows.
 fn other_encoding(facts: &DatabaseFacts, there: &DatabaseFacts) -> Option<String> {
     let (from, to) = (&facts.locale.encoding, &there.locale.encoding);
     (from != to).then(|| format!("its encoding is {to}, and that of the backup is {from}"))
 }
 
-/// What is sorted otherwise in a database that exists.
+/// Describes a difference in sort order between the source and the existing database.
 fn other_order(facts: &DatabaseFacts, there: &DatabaseFacts) -> Option<String> {
     let order = |facts: &DatabaseFacts| {
         let locale = &facts.locale;
@@ -118,10 +121,10 @@ fn other_order(facts: &DatabaseFacts, there: &DatabaseFacts) -> Option<String> {
 }
 
 impl Target {
-    /// Empties a database that a restore took as it was, if one of these schemas says so.
+    /// Empties a database that a restore claimed, if `schemas` contains the marker schema.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub(crate) async fn empty_out(
         &self,
         session: &Session,
@@ -137,7 +140,8 @@ impl Target {
             literal(sign)
         );
         let list = format!("{list} LIMIT 1000");
-        // Each takes along what needs it; what is refused for now may go after another one.
+        // Each drop cascades to its dependents. A drop that fails now may succeed after another
+        // one.
         let mut before = Vec::new();
         loop {
             let objects = ask(session, CONTEXT, &list).await?;
@@ -180,7 +184,8 @@ impl Target {
     }
 }
 
-/// The statement that drops an object as PostgreSQL identifies it; `None` for what goes with another one.
+/// Builds the statement that drops an object, from PostgreSQL's identity for it. Returns `None` if
+/// it is dropped with another object.
 fn drop_statement(kind: &str, identity: &str) -> Option<String> {
     let kind = match kind {
         "large object" => return Some(format!("SELECT pg_catalog.lo_unlink({identity})")),

@@ -1,4 +1,4 @@
-//! Builds indexes in parallel, the largest tables first, and makes constraints of the unique ones.
+//! Builds indexes in parallel, largest tables first, and turns the unique ones into constraints.
 
 use super::pool::run_on_sessions;
 use super::progress::RestoreProgress;
@@ -15,26 +15,26 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Least memory that one index build gets, in MiB: PostgreSQL's own default.
+/// The minimum memory for one index build, in MiB. This is PostgreSQL's default.
 const LEAST_MEMORY: u64 = 64;
 
-/// The pause between two looks at how far indexes are.
+/// The interval between two polls of the indexes' progress.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Indexes that are being built in the session's database: the process that does, and how far it is, in thousandths: the table is read in the first half, and
-/// the index written in the second.
+/// Selects the index builds in the session's database, each with its pid and its progress in
+/// thousandths. The first half covers reading the table, and the second writing the index.
 const BUILT: &str = "SELECT pid, CASE WHEN tuples_total > 0 THEN 500 + 500 * LEAST(tuples_done, tuples_total) / tuples_total \
        WHEN blocks_total > 0 THEN 500 * LEAST(blocks_done, blocks_total) / blocks_total ELSE 0 END \
      FROM pg_catalog.pg_stat_progress_create_index WHERE datname = pg_catalog.current_database()";
 
 const THOUSAND: u64 = 1000;
 
-/// How many things are built at once, and with how much memory.
+/// The concurrency and memory limits for building indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexLimits {
-    /// Sessions at work.
+    /// The number of concurrent sessions.
     pub sessions: usize,
-    /// The server's memory for all of them together, in MiB.
+    /// The total server memory for all sessions, in MiB.
     pub memory: u64,
 }
 
@@ -60,22 +60,24 @@ impl WorkDatabase {
         let done = self.marks.with_prefix(&session, "entry/").await?;
         let of = |step: &IndexStep| step.table.as_ref().and_then(|table| facts.get(table));
         let (mut builds, mut constraints) = (Vec::new(), Vec::new());
-        // A transaction of several steps locks several tables. With one order of tables for all
-        // sessions, they do not deadlock.
+        // A transaction with several steps locks several tables. All sessions use the same table
+        // order, so they cannot deadlock.
         let mut steps: Vec<&IndexStep> = steps.iter().collect();
         steps.sort_by_key(|step| &step.table);
         for step in steps {
             let size = of(step).map_or(0, |facts| facts.bytes);
             match &step.split {
                 Some(split) if of(step).is_some_and(|facts| facts.is_partitioned) => {
-                    // No constraint can be made of an index of a partitioned table; it has no rows of its own, so this is quick.
+                    // A partitioned table's index cannot be turned into a constraint. The table has
+                    // no rows of its own, so adding the constraint directly is quick.
                     constraints.push(split.whole.clone());
                 }
-                // A primary key made of an index makes an inherited NOT NULL the table's own (since 18).
+                // Since version 18, attaching an index as a primary key makes an inherited NOT NULL
+                // local to the table.
                 Some(split) if of(step).is_some_and(|facts| facts.is_heir) => {
                     builds.push((size, split.whole.clone()));
                 }
-                // One statement in the place of two, unless the first of the two was run before.
+                // Use one statement instead of two, unless the first of the two has already run.
                 Some(split)
                     if done.contains(&split.whole.mark)
                         || size <= SMALL_BYTES && !done.contains(&step.step.mark) =>
@@ -89,7 +91,7 @@ impl WorkDatabase {
                 None => builds.push((size, step.step.clone())),
             }
         }
-        // That order stays among equals.
+        // The sort is stable, so equal sizes keep the table order.
         builds.sort_by_key(|(size, _)| std::cmp::Reverse(*size));
         run_in_parallel(
             self,
@@ -101,7 +103,8 @@ impl WorkDatabase {
             StepFallback::Missing,
         )
         .await?;
-        // Without its index there is nothing to make a constraint of; the index was named with the whole.
+        // A constraint cannot be attached to a missing index. The index's problem already has the
+        // whole statement.
         let left_out = self.left_out(&session).await?;
         constraints.retain(|step: &Step| {
             let entry = step.mark.strip_suffix("/attach");
@@ -118,8 +121,9 @@ impl WorkDatabase {
     }
 }
 
-/// Runs steps, each with the size of its table, on several sessions at once, without those that were run before. The first failure drops the
-/// other sessions, which stops what they do. `watcher` asks for their progress.
+/// Runs the steps that are not yet done on several sessions at once. Each step comes with its
+/// table's size. The first failure drops the other sessions, which cancels their statements.
+/// `watcher` polls their progress.
 pub(super) async fn run_in_parallel(
     work_db: &WorkDatabase,
     watcher: &Session,
@@ -177,7 +181,7 @@ pub(super) async fn run_in_parallel(
     outcome
 }
 
-/// Steps that sessions are running: the session's process, the step's name, and the size of its table.
+/// The running steps: for each session's pid, the step's name and its table's size.
 #[derive(Debug, Default)]
 struct RunningSteps(Mutex<BTreeMap<i32, (String, u64)>>);
 
@@ -186,7 +190,8 @@ impl RunningSteps {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells how far indexes are while they are built, until `over`. That the server does not say is no error.
+    /// Reports the progress of index builds until `over` fires. A failure to read the progress is
+    /// ignored.
     async fn watch(
         &self,
         session: &Session,
@@ -202,7 +207,7 @@ impl RunningSteps {
             let Ok(built) = ask(session, "cannot read the progress of indexes", BUILT).await else {
                 return;
             };
-            // A step that ends meanwhile is told of afterwards.
+            // Hold the lock, so that a step that ends meanwhile is reported afterwards.
             let running = self.lock();
             for row in built {
                 let (Ok(pid), Ok(share)) = (row.number(0), row.number::<u64>(1)) else {

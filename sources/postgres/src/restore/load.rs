@@ -1,4 +1,4 @@
-//! Loads rows by `COPY … (FORMAT binary)`, each part exactly once.
+//! Loads rows with `COPY … (FORMAT binary)`, each part exactly once.
 
 use super::make::set_path;
 use super::marks::{Marks, leave_transaction};
@@ -15,33 +15,34 @@ use futures::{SinkExt, Stream, TryStreamExt};
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
-/// Bytes of one message: large enough that its frame costs nothing, and small enough that the server parses it while the next one is on
-/// its way, and for its limit on messages, which a row may exceed.
+/// The size of one message, in bytes. It is large enough that framing is negligible, and small
+/// enough that the server parses one while the next is in transit. It also stays below the server's
+/// message limit, which a single row may exceed.
 const MESSAGE_BYTES: usize = 256 * 1024;
 
-/// The temporary table for rows with columns in text form.
+/// The temporary table for rows with text-format columns.
 const HALFWAY: &str = "holdfast_halfway";
 
-/// How the message of an error ends that code of the database raised.
+/// The message suffix of an error that user code in the database raised.
 const RAISED: &str = "(P0001)";
 
-/// A table that rows go into.
+/// A table to load rows into.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadTarget {
-    /// Its schema at present.
+    /// The table's current schema.
     pub schema: String,
-    /// Its name at present.
+    /// The table's current name.
     pub table: String,
     /// The columns of the rows, in their order.
     pub columns: Vec<Column>,
-    /// The encoding of texts in the rows: that of the database that was backed up.
+    /// The encoding of text in the rows, which is that of the source database.
     pub encoding: String,
-    /// The search path under which functions of its columns and checks run; `None` is the session's.
+    /// The search path for the functions of its columns and checks. `None` uses the session's.
     pub search_path: Option<String>,
 }
 
 impl LoadTarget {
-    /// The table of a layout, under its own name.
+    /// Creates the target for a layout's table, under its own name.
     #[must_use]
     pub fn of(layout: &Layout, facts: &DatabaseFacts) -> Self {
         Self {
@@ -54,30 +55,31 @@ impl LoadTarget {
     }
 }
 
-/// Rows that go in together: whole ones, one after another, as `COPY … BINARY` has them, each checked.
+/// A block of complete, validated rows in `COPY … BINARY` format.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RowBlock {
     pub(crate) bytes: Bytes,
     pub(crate) rows: u64,
 }
 
-/// How loading a part ended.
+/// The outcome of loading a part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoadOutcome {
     /// The rows were loaded and are durable.
     Loaded {
-        /// How many.
+        /// The number of rows.
         rows: u64,
     },
-    /// They had been loaded before; nothing was read.
+    /// The part was already loaded, so nothing was read.
     AlreadyLoaded,
 }
 
-/// Loads one part of a table, in a transaction of its own with its mark. Loading it again, at the same time or later, changes nothing.
-/// Dropping the future leaves nothing of it, once the session is closed or used again.
+/// Loads one part of a table in its own transaction, together with its mark. Loading it again,
+/// concurrently or later, changes nothing. If the future is dropped, the part is rolled back when
+/// the session is closed or reused.
 ///
 /// # Errors
-/// What the server says, never with a value; or what `rows` gives.
+/// A server error, which never contains a row value, or an error from `rows`.
 pub async fn load(
     session: &Session,
     marks: &Marks,
@@ -102,7 +104,8 @@ fn block_of(row: &Tuple) -> Result<RowBlock, Fault> {
     }
 }
 
-/// As [`load`], of blocks of rows, and keeps a note on the part, asked for when all rows have passed, until the restore ends ([`Marks::part_notes`]).
+/// Like [`load`], for blocks of rows. After the last row it calls `note`, and keeps the result with
+/// the part until the restore ends ([`Marks::part_notes`]).
 ///
 /// # Errors
 /// As [`load`].
@@ -127,7 +130,7 @@ pub(crate) async fn load_noted(
     let loaded = copy(session, target, rows, &context).await;
     match loaded {
         Ok(rows) => {
-            // Whoever is told of a loaded part must not find it gone after a crash of the server.
+            // A part that is reported as loaded must survive a server crash.
             let noted = note().map_or(String::new(), |note| marks.note_statement(part, &note));
             let end = format!("{noted} SET LOCAL synchronous_commit = on; COMMIT");
             run(session, &context, &end).await?;
@@ -140,7 +143,7 @@ pub(crate) async fn load_noted(
     }
 }
 
-/// As [`load_noted`], but the rows go nowhere: they are read to their end, and the mark and the note say that they were.
+/// Like [`load_noted`], but only reads the rows. The mark and the note record that they were read.
 ///
 /// # Errors
 /// As [`load`].
@@ -156,7 +159,8 @@ pub(crate) async fn verify_noted(
     if marks.with_prefix(session, &mark).await?.contains(&mark) {
         return Ok(LoadOutcome::AlreadyLoaded);
     }
-    // No transaction is open while the rows are read: the collection may be slow, and nothing is written before the end.
+    // Read the rows outside a transaction, because the collection may be slow and nothing is
+    // written until the end.
     let mut rows = std::pin::pin!(rows);
     let mut count = 0;
     while let Some(block) = rows.try_next().await? {
@@ -171,18 +175,19 @@ pub(crate) async fn verify_noted(
     Ok(LoadOutcome::Loaded { rows: count })
 }
 
-/// Has long values of the session's rows compressed by LZ4 where the server can and nobody chose otherwise: PGLZ takes several times as long for about the
-/// same size. A column with a method of its own keeps it, and what reads a value sees no difference.
+/// Selects LZ4 for the session's TOAST compression, if the server supports it and the default was
+/// not changed. PGLZ takes several times as long for about the same size. A column with its own
+/// method keeps it, and readers see no difference.
 ///
 /// # Errors
-/// What the server says.
+/// The server returns an error.
 pub(crate) async fn prefer_fast_compression(session: &Session) -> Result<(), Fault> {
     let sql = "SELECT pg_catalog.set_config(name, 'lz4', false) FROM pg_catalog.pg_settings \
          WHERE name = 'default_toast_compression' AND source = 'default' AND 'lz4' = ANY (enumvals)";
     run(session, "cannot set up a session", sql).await
 }
 
-/// A crash of the server empties an unlogged table, with whatever was loaded.
+/// Whether the table is unlogged, so that a server crash discards its loaded rows.
 async fn is_unlogged(session: &Session, target: &LoadTarget) -> Result<bool, Fault> {
     leave_transaction(session).await?;
     let sql = format!(
@@ -205,7 +210,7 @@ async fn copy(
         let halfway = format!("pg_temp.{}", quote(HALFWAY));
         let count = copy_into(session, &halfway, target, rows, context).await?;
         let sql = onward_statement(session, target, &table, context).await?;
-        // Casts from text name the value that does not fit.
+        // An error from a text cast quotes the value.
         run(session, context, &sql).await.map_err(without_values)?;
         return Ok(count);
     }
@@ -224,7 +229,7 @@ async fn copy_into(
     if target.columns.is_empty() {
         return insert_empty(session, table, rows, context).await;
     }
-    // From here to the end of the rows statements are read in the rows' encoding too.
+    // Until the rows end, the server also reads statements in the rows' encoding.
     let spelling = Spelling::of(&target.encoding);
     let names: Vec<String> = target
         .columns
@@ -265,7 +270,7 @@ async fn copy_into(
     Ok(count)
 }
 
-/// Rows without columns: `COPY` cannot name none.
+/// Inserts rows that have no columns, because `COPY` does not accept an empty column list.
 async fn insert_empty(
     session: &Session,
     table: &str,
@@ -287,7 +292,8 @@ fn names(columns: &[Column]) -> String {
     names.join(", ")
 }
 
-/// A temporary table like the target, in which columns in text form are texts.
+/// Builds the statement that creates a temporary table like the target, with text-format columns as
+/// `text`.
 fn halfway_statement(target: &LoadTarget, table: &str) -> String {
     let columns: Vec<String> = target
         .columns
@@ -308,7 +314,8 @@ fn halfway_statement(target: &LoadTarget, table: &str) -> String {
     )
 }
 
-/// Moves the rows on, casting texts through the input functions of the target's types.
+/// Builds the statement that moves the rows from the temporary table to the target, casting text
+/// through the input functions of its types.
 async fn onward_statement(
     session: &Session,
     target: &LoadTarget,
@@ -344,7 +351,8 @@ async fn onward_statement(
     ))
 }
 
-/// A cast from text to a reference names what it does not find, and code of the database may say anything of a row.
+/// Removes row values from an error. A failed cast to a reference type quotes the value, and user
+/// code may put anything from a row in its message.
 pub(super) fn without_values(fault: Fault) -> Fault {
     let why = match fault.code {
         ErrorCode::NotFound => "a value refers to an object that does not exist there",

@@ -14,18 +14,18 @@ use crate::identifier::{Spelling, literal};
 use crate::session::{Session, fault as session_fault};
 use crate::text_row::run;
 
-/// A table and all rows that it gets. It has columns, and none of them in text form.
+/// A table and all its rows. It must have at least one column, and none in text format.
 #[derive(Debug)]
 pub(crate) struct TableRows {
     pub(crate) target: LoadTarget,
     pub(crate) blocks: Vec<RowBlock>,
 }
 
-/// Loads a part that is the rows of several tables, all from a database with one encoding, and keeps notes, each on a part of its own. Loading it again, at
-/// the same time or later, changes nothing.
+/// Loads a part that consists of several tables with the same source encoding. Each note is stored
+/// under its own part name. Loading it again, concurrently or later, changes nothing.
 ///
 /// # Errors
-/// What the server says, never with a value.
+/// A server error, which never contains a row value.
 pub(crate) async fn load_together(
     session: &Session,
     marks: &Marks,
@@ -43,7 +43,7 @@ pub(crate) async fn load_together(
         let notes: String = notes
             .map(|(part, note)| marks.note_statement(part, note))
             .collect();
-        // Whoever is told of a loaded part must not find it gone after a crash of the server.
+        // A part that is reported as loaded must survive a server crash.
         let end = format!(
             "SET LOCAL client_encoding = 'UTF8'; {notes} SET LOCAL synchronous_commit = on; COMMIT"
         );
@@ -62,17 +62,18 @@ pub(crate) async fn load_together(
 async fn copy(session: &Session, tables: &[TableRows]) -> Result<u64, Fault> {
     let filled = tables.iter().filter(|table| !table.blocks.is_empty());
     let mut filled: Vec<&TableRows> = filled.collect();
-    // Functions of columns and checks run under a search path of their table's own. Those without any come first, under that of the session.
+    // The functions of columns and checks run under their table's search path. Tables without one
+    // go first, under the session's path.
     filled.sort_by_key(|table| table.target.search_path.clone());
     let Some(first) = filled.first() else {
         return Ok(0);
     };
-    // From here to the end of the rows statements are read in the rows' encoding too.
+    // Until the rows end, the server also reads statements in the rows' encoding.
     let encoding = literal(&first.target.encoding);
     let context = "cannot load small tables";
     let set = format!("SET LOCAL client_encoding = {encoding}");
     run(session, context, &set).await?;
-    // All at once: the server is not waited for after each.
+    // Pipeline the prepares, to avoid a round trip for each.
     let preparing = filled.iter().map(|table| prepare(session, &table.target));
     let preparing: Vec<_> = preparing.collect();
     let statements = try_join_all(preparing).await?;

@@ -1,4 +1,4 @@
-//! Makes an object so that it means what it meant.
+//! Creates an object under a search path that preserves its meaning.
 
 use super::marks::Marks;
 use crate::expressions::made_now;
@@ -8,14 +8,16 @@ use crate::session::{Session, sql_state};
 use crate::text_row::{ask, run};
 use holdfast_types::{ErrorCode, Fault};
 
-/// The major version since which servers build indexes and fill materialized views under a search path of their own.
+/// The first major version that builds indexes and refreshes materialised views under its own
+/// search path.
 pub(super) const OWN_PATH_SINCE: u32 = 17;
 
-/// Runs a step in a transaction of its own, under the first search path of its [`crate::schema::Lookup`] that it means the same under. Nothing is done if
-/// `marks` say that it was run before.
+/// Runs a step in its own transaction, under the first search path in its [`crate::schema::Lookup`]
+/// that preserves its meaning. Does nothing if `marks` shows that it has already run.
 ///
 /// # Errors
-/// What the server says to the first path; `FailedPrecondition` if the object would mean something else under each. Nothing is made then.
+/// The server's error for the first path, or `FailedPrecondition` if every path changes the
+/// object's meaning. Nothing is created in that case.
 pub(super) async fn make(
     session: &Session,
     marks: Option<&Marks>,
@@ -32,7 +34,7 @@ pub(super) async fn make(
         let Err(fault) = make_under(session, step, context, path).await else {
             return Ok(());
         };
-        // The session is to be of use again; if it is lost, so is the transaction.
+        // Make the session usable again. If it is lost, so is the transaction.
         let _ = run(session, context, "ROLLBACK").await;
         if !is_of_names(&fault) {
             return Err(refusal.unwrap_or(fault));
@@ -59,8 +61,9 @@ async fn begin(
     }
 }
 
-/// Runs a step while the functions that it uses have a search path of their own, and takes that away again. What is made then stands as it does after
-/// an upgrade of a server that did not overrule search paths. `false` if that is no help.
+/// Runs a step while the functions that it uses temporarily have their own search path. The result
+/// is the same as after upgrading from a version that did not override search paths. Returns
+/// `false` if this does not help.
 async fn make_through_functions(
     session: &Session,
     marks: Option<&Marks>,
@@ -85,7 +88,7 @@ async fn make_through_functions(
     if !begin(session, marks, step, context).await? {
         return Ok(true);
     }
-    // Indexes are built side by side, and a function is altered by one at a time.
+    // Indexes are built in parallel, but only one session at a time can alter a function.
     let mut sql = "SELECT pg_catalog.pg_advisory_xact_lock(17, 0);\n".to_owned();
     let mut after = String::new();
     for function in functions {
@@ -123,10 +126,11 @@ async fn make_under(
     .hint("make it by hand, from the statement that SHOW BACKUP SCHEMAS gives"))
 }
 
-/// What is said of an object whose text names no operators, and that would use others.
+/// The message for an object whose text does not name its operators, and that would resolve to
+/// different ones.
 const CHANGED: &str = "under no search path does its text use the operators that it used";
 
-/// The statement that sets the search path of the open transaction.
+/// Builds the statement that sets the search path for the current transaction.
 pub(super) fn set_path(path: &str) -> String {
     format!(
         "SELECT pg_catalog.set_config('search_path', {}, true);\n",
@@ -134,18 +138,19 @@ pub(super) fn set_path(path: &str) -> String {
     )
 }
 
-/// Whether another search path may help: a name was not found, or was found to be something else.
+/// Whether another search path may help, because a name was not found or resolved to a different
+/// object.
 pub(super) fn is_of_names(fault: &Fault) -> bool {
-    // Class 42 of PostgreSQL's errors, without rights.
+    // SQLSTATE class 42, except insufficient privilege.
     let is_of_names = |state: &str| state.starts_with("42") && state != "42501";
     sql_state(fault).is_some_and(is_of_names) || fault.message.ends_with(CHANGED)
 }
 
 impl Marks {
-    /// Runs a step and leaves its mark, in one transaction. Doing it again changes nothing.
+    /// Runs a step and records its mark in one transaction. Idempotent.
     ///
     /// # Errors
-    /// What the server says, naming the step.
+    /// A server error, naming the step.
     pub async fn run_once(&self, session: &Session, step: &Step) -> Result<(), Fault> {
         let context = format!("cannot restore {}", step.name);
         make(session, Some(self), step, &context).await

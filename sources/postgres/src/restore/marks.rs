@@ -1,4 +1,5 @@
-//! The marks of a restore: which steps and parts are done. A mark is committed with what it speaks of, or not at all.
+//! A restore's marks, which record its finished steps and parts. A mark is committed atomically
+//! with the work that it records.
 
 use super::name::RestoreName;
 use crate::identifier::{literal, qualified, quote};
@@ -7,10 +8,11 @@ use crate::text_row::{ask, run};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
-/// Before the name of a part that has a note.
+/// The prefix of the mark that holds a part's note.
 const NOTED: &str = "noted/";
 
-/// Where the marks of one restored database are. They are in that database, and go with the end of the restore.
+/// The location of one restored database's marks. They are stored in that database, and dropped
+/// when the restore ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Marks {
     schema: String,
@@ -25,7 +27,7 @@ impl Marks {
         }
     }
 
-    /// The schema that holds them.
+    /// Returns the schema that contains the marks.
     pub(super) fn schema(&self) -> &str {
         &self.schema
     }
@@ -34,15 +36,15 @@ impl Marks {
         qualified(&self.schema, "marks")
     }
 
-    /// Marks of what a crash of the server empties: it takes them along.
+    /// Returns the unlogged table for the marks of unlogged data. A server crash empties both.
     fn fleeting_table(&self) -> String {
         qualified(&self.schema, "fleeting_marks")
     }
 
-    /// Makes the table of marks; that it exists already is no error.
+    /// Creates the marks tables if they do not exist.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub async fn create(&self, session: &Session) -> Result<(), Fault> {
         let sql = format!(
             "CREATE SCHEMA IF NOT EXISTS {}; REVOKE ALL ON SCHEMA {} FROM PUBLIC; \
@@ -56,32 +58,34 @@ impl Marks {
         run(session, "cannot prepare the restore", &sql).await
     }
 
-    /// Whether the table of marks is there: a restore of this name is under way in this database.
+    /// Whether the marks table exists, which means that this restore is in progress in this
+    /// database.
     ///
     /// # Errors
-    /// What the server says.
+    /// The query fails.
     pub async fn exist(&self, session: &Session) -> Result<bool, Fault> {
         let sql = format!("SELECT to_regclass({}) IS NOT NULL", literal(&self.table()));
         let rows = ask(session, "cannot read the restore's marks", &sql).await?;
         Ok(rows.first().is_some_and(|row| row.flag(0)))
     }
 
-    /// The statement that keeps the marks until the end of the transaction. It fails if they are gone.
+    /// Builds the statement that locks the marks until the end of the transaction. It fails if they
+    /// are gone.
     pub(super) fn lock_statement(&self) -> String {
         format!("LOCK TABLE {};", self.table())
     }
 
-    /// The statement that takes the marks away.
+    /// Builds the statement that drops the marks.
     #[must_use]
     pub fn drop_statement(&self) -> String {
         format!("DROP SCHEMA IF EXISTS {} CASCADE;", quote(&self.schema))
     }
 
-    /// All marks that begin with `prefix`: `part/` for loaded parts. After a crash of the server this is the truth about parts, whatever
-    /// was reported before: unlogged tables are empty then.
+    /// Returns all marks that begin with `prefix`, such as `part/` for loaded parts. After a server
+    /// crash this overrides any earlier report, because unlogged tables are then empty.
     ///
     /// # Errors
-    /// What the server says.
+    /// The query fails.
     pub async fn with_prefix(
         &self,
         session: &Session,
@@ -97,7 +101,7 @@ impl Marks {
         Ok(rows.into_iter().map(|row| row.text(0)).collect())
     }
 
-    /// The notes of marks that begin with `prefix`, by mark.
+    /// Returns the notes of the marks that begin with `prefix`, sorted by mark.
     pub(super) async fn notes(
         &self,
         session: &Session,
@@ -115,7 +119,8 @@ impl Marks {
             .collect())
     }
 
-    /// The statement that leaves a note on a part, in the place of an older one: a part of an unlogged table may be loaded anew.
+    /// Builds the statement that stores a part's note. It replaces an older note, because a part of
+    /// an unlogged table may be reloaded.
     pub(super) fn note_statement(&self, part: &str, note: &str) -> String {
         format!(
             "INSERT INTO {} VALUES ({}, {}) ON CONFLICT (mark) DO UPDATE SET note = excluded.note;",
@@ -125,10 +130,10 @@ impl Marks {
         )
     }
 
-    /// The notes on all parts that have one, by part.
+    /// Returns the notes of all parts that have one, sorted by part.
     ///
     /// # Errors
-    /// What the server says.
+    /// The query fails.
     pub(crate) async fn part_notes(
         &self,
         session: &Session,
@@ -140,7 +145,7 @@ impl Marks {
         Ok(notes)
     }
 
-    /// The statement that leaves a mark, unless it is there.
+    /// Builds the statement that records a mark unless it exists.
     pub(crate) fn once(&self, mark: &str) -> String {
         format!(
             "INSERT INTO {} VALUES ({}) ON CONFLICT DO NOTHING;",
@@ -149,7 +154,8 @@ impl Marks {
         )
     }
 
-    /// The statement that leaves a mark; it fails if the mark is there, after waiting for whoever is just leaving it.
+    /// Builds the statement that records a mark. It waits for a concurrent insert of the same mark,
+    /// and fails if the mark exists.
     pub(super) fn statement(&self, mark: &str, note: Option<&str>) -> String {
         format!(
             "INSERT INTO {} VALUES ({}, {});",
@@ -159,19 +165,20 @@ impl Marks {
         )
     }
 
-    /// Begins a transaction with a mark. `false`, and no transaction, if the mark was there already. A transaction that an earlier,
-    /// cancelled call left behind in the session is rolled back first.
+    /// Begins a transaction and records a mark in it. Returns `false`, without a transaction, if
+    /// the mark already exists. First rolls back any transaction that a cancelled call left open.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub(crate) async fn begin(&self, session: &Session, mark: &str) -> Result<bool, Fault> {
         begin_in(session, &self.table(), mark).await
     }
 
-    /// As [`begin`](Self::begin), for rows of an unlogged table: a crash of the server that empties it takes the mark along.
+    /// Like [`begin`](Self::begin), for the rows of an unlogged table. A server crash that empties
+    /// the table also removes the mark.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub(super) async fn begin_fleeting(
         &self,
         session: &Session,
@@ -180,10 +187,10 @@ impl Marks {
         begin_in(session, &self.fleeting_table(), mark).await
     }
 
-    /// Makes everything committed so far durable, whatever the session's `synchronous_commit` is.
+    /// Makes all earlier commits durable, regardless of the session's `synchronous_commit`.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub async fn flush(&self, session: &Session, phase: &str) -> Result<(), Fault> {
         let sql = format!(
             "BEGIN; SET LOCAL synchronous_commit = on; INSERT INTO {} VALUES ({}, now()::text) \
@@ -195,7 +202,8 @@ impl Marks {
     }
 }
 
-/// Rolls back what an earlier, cancelled call left behind in the session. Without a transaction nothing is sent: the server's log would have a warning each time.
+/// Rolls back a transaction that a cancelled call left open. Sends nothing if there is none, to
+/// avoid a warning in the server's log.
 pub(super) async fn leave_transaction(session: &Session) -> Result<(), Fault> {
     match session.may_be_in_transaction() {
         true => run(session, "cannot end a transaction", "ROLLBACK").await,

@@ -1,4 +1,4 @@
-//! Materialized views: filled again, each after those that it reads.
+//! Refreshes materialised views in dependency order.
 
 use super::make::{OWN_PATH_SINCE, is_of_names};
 use super::progress::RestoreProgress;
@@ -13,15 +13,16 @@ use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which view or materialized view reads which.
+/// Selects the dependencies between views and materialised views.
 const EDGES: &str = "SELECT DISTINCT r.ev_class, d.refobjid FROM pg_catalog.pg_rewrite AS r \
      JOIN pg_catalog.pg_depend AS d ON d.classid = 'pg_catalog.pg_rewrite'::pg_catalog.regclass AND d.objid = r.oid \
        AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.refobjid <> r.ev_class \
      JOIN pg_catalog.pg_class AS c ON c.oid = d.refobjid AND c.relkind IN ('m', 'v') \
      WHERE r.ev_class >= 16384";
 
-/// What a materialized view runs: itself and the views that it reads, with schema and name; and functions without a search path of their own that this role
-/// may alter, also those of operators and aggregates.
+/// Builds the query for what a materialised view executes. It returns the schema and name of the
+/// view and of the views that it reads. It also returns the functions without their own search path
+/// that this role may alter, including those of operators and aggregates.
 fn runs(view: &str) -> String {
     let view = format!("{}::pg_catalog.regclass", literal(view));
     format!(
@@ -46,22 +47,22 @@ fn runs(view: &str) -> String {
     )
 }
 
-/// A materialized view at the source.
+/// A materialised view at the source.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MaterializedView {
-    /// Its schema.
+    /// The view's schema.
     pub schema: String,
-    /// Its name.
+    /// The view's name.
     pub name: String,
-    /// Whether it is filled; one that is not stays so.
+    /// Whether the view is populated. If not, it is also restored unpopulated.
     pub is_filled: bool,
 }
 
 impl MaterializedView {
-    /// Lists those of a database, without those of extensions.
+    /// Lists a database's materialised views, except those of extensions.
     ///
     /// # Errors
-    /// What the server says.
+    /// The query fails.
     pub async fn capture(session: &Session) -> Result<Vec<Self>, Fault> {
         let rows = ask(
             session,
@@ -84,8 +85,8 @@ impl MaterializedView {
 }
 
 impl WorkDatabase {
-    /// Fills materialized views. One that cannot be filled stays empty, with a problem, after all others had their turn: what a
-    /// function reads is in no catalog.
+    /// Refreshes materialised views. A failed view is retried after the others, because no catalog
+    /// records what its functions read. If it still fails, it stays empty and is reported.
     pub(super) async fn fill(
         &self,
         plan: &Plan,
@@ -144,7 +145,7 @@ impl WorkDatabase {
                 view.schema.escape_debug(),
                 view.name.escape_debug()
             ),
-            // Its query may ask for the database's name.
+            // The view's query may use the database's name.
             sql: self.under_final_name(session, &refresh).unwrap_or(refresh),
             lookup: Lookup::under(plan.running_paths.get(&place)),
             ..Step::default()
@@ -159,8 +160,9 @@ impl WorkDatabase {
         }
     }
 
-    /// Statements that fill a view while the functions that it runs have the search path that they had at the source, and that take it away again. `None` if
-    /// that is no help: the server fills views under the session's search path, or there are no such functions.
+    /// Builds statements that refresh a view while its functions temporarily have their search path
+    /// from the source. Returns `None` if that cannot help, because the server refreshes under the
+    /// session's search path or the view has no such functions.
     async fn with_paths(
         &self,
         session: &Session,
@@ -195,7 +197,7 @@ impl WorkDatabase {
     }
 }
 
-/// The filled ones, each after those that it reads, directly or through views.
+/// Returns the populated views, each after those that it reads directly or through other views.
 async fn in_order(
     session: &Session,
     views: &[MaterializedView],
@@ -231,7 +233,8 @@ async fn in_order(
         .collect())
 }
 
-/// Depth first, without recursion: what is read comes before its reader. Views cannot read each other in a circle.
+/// An iterative depth-first search that puts each view after those that it reads. Views cannot form
+/// a cycle.
 fn visit(
     start: u32,
     reads: &BTreeMap<u32, BTreeSet<u32>>,

@@ -1,18 +1,19 @@
-//! What a restore calls the things that nobody is to see before it is done.
+//! The names of a restore's hidden objects.
 
 use holdfast_types::JobId;
 
-/// The names of one restored database's hidden things. Made from the job alone, so that any worker knows them.
+/// The names of one restored database's hidden objects. They depend only on the job, so any worker
+/// can derive them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreName {
     base: String,
 }
 
-/// Hidden databases and schemas begin like this; backups leave them out.
+/// The prefix of hidden databases and schemas. Backups skip them.
 pub(crate) const HIDDEN: &str = "holdfast_restore_";
 
 impl RestoreName {
-    /// The names for the database with this number in a job.
+    /// Creates the names for the job's database with index `number`.
     #[must_use]
     pub fn new(job: JobId, number: u32) -> Self {
         Self {
@@ -20,7 +21,7 @@ impl RestoreName {
         }
     }
 
-    /// The database while it is being filled.
+    /// Returns the database's name while it is being loaded.
     #[must_use]
     pub fn database(&self) -> &str {
         &self.base
@@ -32,13 +33,14 @@ impl RestoreName {
         format!("{}_names", self.base)
     }
 
-    /// The schema with the marks.
+    /// Returns the schema that contains the marks.
     #[must_use]
     pub fn schema(&self) -> &str {
         &self.base
     }
 
-    /// The schema in which the things of the `number`th schema wait until they are published.
+    /// Returns the staging schema for the objects of the `number`th schema, until they are
+    /// published.
     #[must_use]
     pub fn stage(&self, number: usize) -> String {
         format!("{}_s{number}", self.base)

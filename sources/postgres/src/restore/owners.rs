@@ -1,12 +1,14 @@
-//! Who owns tables while they wait. PostgreSQL gives an object only to a role that may make objects in its schema, unless a superuser gives it.
+//! The ownership of staged tables. Unless the caller is a superuser, PostgreSQL only assigns an
+//! object to a role that may create objects in its schema.
 
 use crate::identifier::quote;
 use crate::schema::{Archive, Entry, Kind, PlanOptions};
 use crate::session::Session;
 use std::collections::BTreeSet;
 
-/// Lets the schemas of an archive belong to the role that makes them, and the owners of what is in them make objects there. Gives these owners as `GRANT`
-/// lists them, if there are others than the role. For a superuser nothing changes.
+/// Makes the restoring role the owner of an archive's schemas, and lets the owners of their objects
+/// create objects there. Returns those owners as a `GRANT` list, if there are any besides the role
+/// itself. Does nothing for a superuser.
 pub(super) fn open_schemas(
     session: &Session,
     archive: &mut Archive,
@@ -32,7 +34,7 @@ pub(super) fn open_schemas(
     owners
 }
 
-/// The statement that lets roles make objects in a schema.
+/// Builds the statement that lets roles create objects in a schema.
 pub(super) fn grant(schema: &str, roles: &str) -> String {
     format!(
         "GRANT CREATE, USAGE ON SCHEMA {} TO {roles};",

@@ -1,4 +1,5 @@
-//! What a restore makes of each object, and what keeps it from that: one list, which a dry run shows and a restore keeps to.
+//! The planned outcome for each object of a restore, and any obstacles. A dry run shows this list,
+//! and a restore follows it.
 
 mod database;
 mod globals;
@@ -22,36 +23,38 @@ pub(crate) use target::{may_create_databases, usable_tablespaces};
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
-/// What to do about a role that does not exist.
+/// The hint for a role that does not exist.
 pub(crate) const MISSING_ROLE: &str = "create the role (a restore of the whole source brings its roles along), or use skip_missing_roles";
 
-/// What follows from a finding.
+/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Level {
-    /// The object is restored as it was.
+    /// The object is restored unchanged.
     Restored,
-    /// What is said of it is no news for whoever asked for the restore, or is noted when it happens: one that is there already is used.
+    /// No job note is needed, because the user expects it or it is noted when it happens. For
+    /// example, an existing object is reused.
     Remark,
-    /// It is restored with a difference, or left out as an option says: a note of the job.
+    /// The object is restored with a difference, or skipped because of an option. The job gets a
+    /// note.
     Changed,
-    /// It is left out: a problem of the job.
+    /// The object is left out. The job records a problem.
     Missing,
-    /// The server will refuse it: a problem of the job when it does.
+    /// The server will reject the object. The job records a problem when it does.
     Refused,
-    /// Nothing is restored.
+    /// The whole restore is impossible.
     Blocks,
 }
 
-/// An object and what becomes of it.
+/// An object and its planned outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// What it is and its name.
+    /// The object's kind and name.
     pub object: String,
-    /// What follows.
+    /// The severity.
     pub level: Level,
-    /// The difference or the reason; the server's own words where it refuses something.
+    /// The difference or the reason. If the server rejects something, this is its message.
     pub what: String,
-    /// The statement, option or step that helps.
+    /// The statement, option or step that fixes it.
     pub help: Option<String>,
 }
 
@@ -65,32 +68,33 @@ impl Finding {
         }
     }
 
-    /// An object that is restored as it was.
+    /// Creates a finding for an object that is restored unchanged.
     pub(crate) fn restored(object: impl Into<String>) -> Self {
         Self::new(object, Level::Restored, "is restored as it was")
     }
 
-    /// An object of which something is said that needs no note.
+    /// Creates a finding that needs no job note.
     pub(crate) fn remark(object: impl Into<String>, what: impl Into<String>) -> Self {
         Self::new(object, Level::Remark, what)
     }
 
-    /// An object that comes back with a difference, or is left out as an option says.
+    /// Creates a finding for an object that is restored with a difference, or skipped because of an
+    /// option.
     pub(crate) fn changed(object: impl Into<String>, how: impl Into<String>) -> Self {
         Self::new(object, Level::Changed, how)
     }
 
-    /// An object that is left out.
+    /// Creates a finding for an object that is left out.
     pub(crate) fn missing(object: impl Into<String>, why: impl Into<String>) -> Self {
         Self::new(object, Level::Missing, why)
     }
 
-    /// An object that the server will refuse.
+    /// Creates a finding for an object that the server will reject.
     pub(crate) fn refused(object: impl Into<String>, why: impl Into<String>) -> Self {
         Self::new(object, Level::Refused, why)
     }
 
-    /// An object that keeps everything from being restored.
+    /// Creates a finding that blocks the whole restore.
     pub(crate) fn blocks(
         object: impl Into<String>,
         why: impl Into<String>,
@@ -99,10 +103,10 @@ impl Finding {
         Self::new(object, Level::Blocks, why).help(help)
     }
 
-    /// An error as what keeps everything from being restored.
+    /// Converts an error to a blocking finding.
     ///
     /// # Errors
-    /// The same one, if it says nothing of that, such as a lost connection.
+    /// `fault` itself if it is not about the restore's feasibility, such as a lost connection.
     pub(crate) fn of_fault(object: impl Into<String>, fault: Fault) -> Result<Self, Fault> {
         let is_finding = matches!(
             fault.code,
@@ -122,7 +126,7 @@ impl Finding {
         })
     }
 
-    /// Adds what helps.
+    /// Adds a remedy.
     #[must_use]
     pub(crate) fn help(mut self, help: impl Into<String>) -> Self {
         self.help = Some(help.into());
@@ -130,15 +134,15 @@ impl Finding {
     }
 }
 
-/// Names in one text.
+/// Joins names into a comma-separated list.
 pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let names = names.into_iter();
     let names = names.map(|name| name.escape_debug().to_string());
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// Puts findings in the places of others on the same objects. A difference does not matter for an object that is not made, and nothing matters more than what
-/// blocks the restore.
+/// Merges `others` into `findings`, replacing findings about the same object. An omission outranks
+/// a difference, and a blocking finding outranks everything.
 pub(crate) fn overrule(findings: &mut Vec<Finding>, others: impl IntoIterator<Item = Finding>) {
     let stands = |finding: &Finding, other: &Finding| match finding.level {
         Level::Restored | Level::Changed => false,

@@ -1,35 +1,38 @@
-//! What a restore says while it works.
+//! Progress reporting for a restore.
 
 use holdfast_types::Fault;
 use std::fmt::Debug;
 
 /// Receives the progress of a restore.
 pub trait RestoreProgress: Debug + Send + Sync {
-    /// A phase of so many steps begins, about tables of so many bytes; zero where sizes do not matter.
+    /// Begins a phase of `steps` steps on tables with a total of `bytes` bytes, or zero if sizes
+    /// are irrelevant.
     fn phase(&self, phase: &'static str, steps: usize, bytes: u64);
 
-    /// A step begins. Several may be under way.
+    /// Records the start of a step. Several steps may run at once.
     fn started(&self, name: &str);
 
-    /// A step under way has come through so many of its bytes.
+    /// Records how many of its bytes a running step has processed.
     fn reached(&self, name: &str, bytes: u64);
 
-    /// A step is done, or was before; it was about a table of so many bytes.
+    /// Records that a step on a table of `bytes` bytes is done, now or in an earlier attempt.
     fn ended(&self, name: &str, bytes: u64);
 
-    /// A step is not done; it may be begun again.
+    /// Records that a step stopped unfinished. It may be started again.
     fn given_up(&self, name: &str);
 
-    /// Something did not come out as at the source, and the restore goes on.
+    /// Reports a difference from the source. The restore continues.
     fn warning(&self, text: &str);
 
-    /// Something is missing at the end, or is not as it should be; `mend` is the statement that mends it.
+    /// Reports an object that is missing or wrong in the result. `mend` is the statement that fixes
+    /// it.
     ///
     /// # Errors
-    /// The same, if the restore is to bring everything or nothing.
+    /// The problem itself, if the restore is strict.
     fn problem(&self, what: &str, mend: Option<&str>) -> Result<(), Fault>;
 
-    /// Something is there, and less than it was: a constraint that does not vouch for old rows, a view without its rows.
+    /// Reports an object that exists but is incomplete, such as a constraint that is not validated
+    /// for existing rows, or a view without its rows.
     ///
     /// # Errors
     /// As [`RestoreProgress::problem`].

@@ -1,4 +1,4 @@
-//! Gives a restored database its owner, settings, rights and name, or throws it away.
+//! Publishes a restored database with its owner, settings, privileges and name, or discards it.
 
 use super::database::DatabaseRestore;
 use super::plan::roles;
@@ -12,30 +12,32 @@ use crate::text_row::{ask, run};
 use holdfast_types::{ErrorCode, Fault};
 use std::time::Duration;
 
-/// How often a rename is tried while the server still has a session of ours, or autovacuum, in the database.
+/// The maximum number of rename attempts while a Holdfast session or autovacuum is still in the
+/// database.
 const RENAME_TRIES: u32 = 20;
 
-/// The pause between tries.
+/// The pause between two attempts.
 const RENAME_PAUSE: Duration = Duration::from_millis(500);
 
-/// How often is looked whether a database is without sessions before it is renamed all the same.
+/// The maximum number of polls for a database to have no sessions. The rename is then tried anyway.
 const LOOKS: u32 = 100;
 
-/// The pause between two looks.
+/// The pause between two polls.
 const LOOK_PAUSE: Duration = Duration::from_millis(5);
 
-/// Databases that every server has: a session in one of them can rename any other.
+/// The databases that every server has. A session in one of them can rename any other.
 const ELSEWHERE: [&str; 2] = ["postgres", "template1"];
 
-/// What follows a hidden database's name in that of an empty database whose place it took.
+/// The suffix that is added to a hidden database's name to rename the empty database that it
+/// replaces.
 pub(crate) const REPLACED: &str = "_replaced";
 
 impl DatabaseRestore {
-    /// The name that the database gets: its own, or another one if that is not free and there is one. A database that holds nothing
-    /// frees its name.
+    /// Returns the name that the database gets: its own, or the fallback name if that is taken. An
+    /// empty database does not count as taking the name.
     ///
     /// # Errors
-    /// `AlreadyExists` if there is no free name; what the server says.
+    /// `AlreadyExists` if no name is free, or a server error.
     pub(super) async fn free_name(&self, session: &Session) -> Result<&str, Fault> {
         let target = &self.work_db.target;
         if !target.has_database(session, &self.name).await? || target.is_vacant(&self.name).await? {
@@ -47,10 +49,11 @@ impl DatabaseRestore {
         Err(self.taken())
     }
 
-    /// What is special about the place that the database gets; nothing if its name is free.
+    /// Describes anything special about the database's destination. Returns `None` if its name is
+    /// free.
     ///
     /// # Errors
-    /// What keeps it from getting one; what the server says.
+    /// The reason that there is no destination, or a server error.
     pub(crate) async fn look_for_place(&self, session: &Session) -> Result<Option<String>, Fault> {
         if self.is_in_place() {
             return self.look_in_place(session).await.map(Some);
@@ -70,7 +73,7 @@ impl DatabaseRestore {
         }))
     }
 
-    /// What is said of a database that cannot have its own name.
+    /// Explains why the database gets the fallback name.
     fn explain_name(&self, name: &str) -> String {
         format!(
             "every server has a database of that name, and the one here is not empty: this one is restored as {}",
@@ -89,7 +92,7 @@ impl DatabaseRestore {
         .hint("restore it under another name with new_db_name, or drop or rename the one that is there")
     }
 
-    /// Somebody dropped what was restored.
+    /// Builds the error for a restored database that was dropped externally.
     pub(crate) fn gone(&self) -> Fault {
         Fault::new(
             ErrorCode::NotFound,
@@ -100,10 +103,10 @@ impl DatabaseRestore {
         )
     }
 
-    /// The name under which the database was published, if it was.
+    /// Returns the name under which the database was published, if it was.
     ///
     /// # Errors
-    /// What the server says.
+    /// A query fails.
     pub async fn published_name(&self, session: &Session) -> Result<Option<&str>, Fault> {
         let target = &self.work_db.target;
         if target.has_database(session, self.hidden()).await? {
@@ -117,11 +120,12 @@ impl DatabaseRestore {
         Ok(None)
     }
 
-    /// Gives the database its owner, settings, rights and name. That it has its name already is no error. An empty database that has the
-    /// name is dropped.
+    /// Gives the database its owner, settings, privileges and name. Succeeds if it is already
+    /// published. An empty database with that name is dropped.
     ///
     /// # Errors
-    /// `AlreadyExists` if the name was taken meanwhile; `Unavailable` if somebody stays connected; what the server says.
+    /// `AlreadyExists` if the name was taken meanwhile, `Unavailable` if a session stays connected,
+    /// or any other server error.
     pub async fn publish(
         &self,
         rights: bool,
@@ -162,7 +166,8 @@ impl DatabaseRestore {
         self.drop_replaced(&session, progress).await
     }
 
-    /// Runs statements about the database at once, or each for itself if the server refuses one for good: that is a problem then.
+    /// Runs the database's statements in one transaction. If the server permanently rejects one,
+    /// runs each separately and reports the failures as problems.
     async fn set_all(
         &self,
         session: &Session,
@@ -195,7 +200,8 @@ impl DatabaseRestore {
         Ok(())
     }
 
-    /// Gives the hidden database its name, and an empty one that has the name another, at once.
+    /// Renames the hidden database. In the same transaction, an empty database with that name is
+    /// renamed out of the way.
     async fn rename(&self, session: &Session, name: &str) -> Result<(), Fault> {
         let context = format!("cannot publish database {}", self.name.escape_debug());
         let rename = |from: &str, to: &str| {
@@ -226,7 +232,8 @@ impl DatabaseRestore {
         format!("{}{REPLACED}", self.hidden())
     }
 
-    /// Drops the empty database whose place was taken. What somebody made there at the last moment stays.
+    /// Drops the replaced database. If objects were created in it at the last moment, it is kept
+    /// under another name.
     async fn drop_replaced(
         &self,
         session: &Session,
@@ -260,10 +267,10 @@ impl DatabaseRestore {
         Ok(())
     }
 
-    /// Throws the hidden database away. That there is nothing to throw away is no error; a published database stays.
+    /// Drops the hidden database if it exists. A published database is kept.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub async fn discard(&self) -> Result<(), Fault> {
         let session = self.work_db.target.maintenance().await?;
         let target = &self.work_db.target;
@@ -275,17 +282,18 @@ impl DatabaseRestore {
 }
 
 impl super::Target {
-    /// Drops a hidden database, whatever is in it. A subscription would stand in the way: it goes first, and its publisher hears nothing.
+    /// Drops a hidden database with all its contents. Subscriptions would prevent that, so they are
+    /// dropped first, without contacting their publishers.
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub(crate) async fn drop_hidden(&self, session: &Session, name: &str) -> Result<(), Fault> {
         let context = "cannot drop the hidden database";
         let open = format!(
             "ALTER DATABASE {} WITH IS_TEMPLATE false ALLOW_CONNECTIONS true",
             quote(name)
         );
-        // One that was half dropped cannot be altered.
+        // A half-dropped database cannot be altered.
         if !self.is_half_dropped(session, name).await? {
             run(session, context, &open).await?;
         }
@@ -312,7 +320,8 @@ impl super::Target {
     }
 }
 
-/// Ends the sessions in a database that the role may end. Whoever renames a database with a session in it waits for a tenth of a second before he looks again.
+/// Terminates the sessions in a database that the role may terminate. This saves time, because a
+/// rename waits a tenth of a second between its checks for sessions.
 async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
     let sql = format!(
         "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity \
@@ -330,7 +339,8 @@ async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-/// A statement without the value of a setting of the user's own: applications keep keys in those.
+/// Strips the value from a statement that sets a custom parameter, because applications store keys
+/// in those.
 pub(super) fn without_secrets(sql: &str) -> &str {
     match sql
         .split_once(" SET ")

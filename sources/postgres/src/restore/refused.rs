@@ -1,5 +1,6 @@
-//! What the server refuses for good. It is made in the way in which the source came to it, where there is one; otherwise it is left out,
-//! the rest comes back, and a problem names it with the statement that makes it.
+//! Handles objects that the server permanently rejects. If possible, such an object is created in
+//! the way that it arose at the source. Otherwise it is left out, the restore continues, and a
+//! problem names it with the statement that creates it.
 
 use super::duplicates::{build, count_shared_keys};
 use super::plan::statements;
@@ -12,39 +13,41 @@ use crate::text_row::{ask, run};
 use holdfast_types::{ErrorCode, Fault};
 use tokio_postgres::error::SqlState;
 
-/// What was refused is kept among the marks until the restore ends.
+/// The prefix of the marks that record rejections until the restore ends.
 const REFUSED: &str = "problem/";
 
-/// What is missing.
+/// The prefix for objects that are missing.
 const LEFT_OUT: &str = "problem/left out/";
 
-/// What has something else in its place.
+/// The prefix for objects that have a substitute.
 const REPLACED: &str = "problem/kept/";
 
-/// What is there, and less than it was.
+/// The prefix for objects that exist but are incomplete.
 const LESS: &str = "problem/less/";
 
-/// What is as it was, though PostgreSQL would not make it so.
+/// The prefix for objects that match the source, although PostgreSQL would not normally create
+/// them.
 const AS_IT_WAS: &str = "problem/as it was/";
 
-/// Between a problem and what mends it.
+/// The separator between a problem and its remedy.
 const SEPARATOR: char = '\u{1f}';
 
-/// Codes of what a statement asked of another server or of a file: the session goes on.
+/// The SQLSTATEs for a statement's failed access to another server or a file. The session itself
+/// survives them.
 const ELSEWHERE: [&str; 3] = ["08", "58P01", "58P02"];
 
-/// The state that remains if the server refuses a step for good.
+/// The state that remains if the server permanently rejects a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepFallback {
-    /// What the step makes is missing.
+    /// The step's object is missing.
     Missing,
     /// The constraint that the step validates stays `NOT VALID`.
     NotValid,
-    /// Each of the step's statements stands for itself: the others are run.
+    /// The step's statements are independent, so the others still run.
     Partial,
 }
 
-/// Whether the server would refuse the same again.
+/// Whether the error is permanent, so that a retry would fail too.
 pub(super) async fn is_final(session: &Session, fault: &Fault) -> bool {
     match sql_state(fault) {
         Some(state) if ELSEWHERE.iter().any(|it| state.starts_with(it)) => {
@@ -55,14 +58,15 @@ pub(super) async fn is_final(session: &Session, fault: &Fault) -> bool {
     }
 }
 
-/// What the server said, without what was being done.
+/// Returns the server's message without the `context` prefix.
 pub(super) fn reason(context: &str, fault: &Fault) -> String {
     let reason = fault.message.strip_prefix(context);
     let reason = reason.and_then(|reason| reason.strip_prefix(": "));
     reason.unwrap_or(&fault.message).to_owned()
 }
 
-/// Runs statements inside a transaction that goes on if the server refuses them; gives why, if it does.
+/// Runs statements under a savepoint, so that the transaction survives a rejection. Returns the
+/// error if the server rejects them.
 pub(super) async fn attempt(
     session: &Session,
     context: &str,
@@ -83,10 +87,11 @@ pub(super) async fn attempt(
 }
 
 impl WorkDatabase {
-    /// Runs a step, once. Doing it again changes nothing.
+    /// Runs a step exactly once. Idempotent.
     ///
     /// # Errors
-    /// What passes by itself; a refusal of what rows go into; a problem, if the job is strict.
+    /// A transient error, the rejection of an object that holds rows, or any problem if the job is
+    /// strict.
     pub(super) async fn make(
         &self,
         session: &Session,
@@ -144,14 +149,15 @@ impl WorkDatabase {
         };
         let settled = Step {
             sql: in_its_place,
-            // What is in its place uses other things than it did.
+            // The substitute does not use the original's operators and functions.
             lookup: Lookup::default(),
             ..step.clone()
         };
         self.marks.run_once(session, &settled).await
     }
 
-    /// Tells a problem, and gives the statement that keeps it: whoever goes on with the restore tells it again.
+    /// Reports a problem, and returns the statement that records it, so that a worker that resumes
+    /// the restore reports it again.
     fn problem(
         &self,
         kind: &str,
@@ -162,7 +168,7 @@ impl WorkDatabase {
     ) -> Result<String, Fault> {
         let (what, mend) = (self.with_final_names(what), self.with_final_names(mend));
         let mark = format!("{kind}{mark}");
-        // What is as it was can wait for the end.
+        // An object that matches the source is only reported at the end.
         if kind != AS_IT_WAS {
             tell(progress, &mark, &what, Some(&mend))?;
         }
@@ -170,7 +176,7 @@ impl WorkDatabase {
         Ok(self.marks.statement(&mark, Some(&note)))
     }
 
-    /// Tells all problems once more, before the marks go.
+    /// Reports all recorded problems again, before the marks are dropped.
     pub(super) async fn tell_problems(
         &self,
         session: &Session,
@@ -188,7 +194,7 @@ impl WorkDatabase {
         Ok(())
     }
 
-    /// Marks of steps whose objects are missing.
+    /// Returns the marks of the steps whose objects are missing.
     pub(super) async fn left_out(
         &self,
         session: &Session,
@@ -198,12 +204,12 @@ impl WorkDatabase {
         Ok(marks.map(str::to_owned).collect())
     }
 
-    /// Hidden schemas and databases under the names that they get.
+    /// Replaces the names of hidden schemas and databases in `text` with their final names.
     fn with_final_names(&self, text: &str) -> String {
         let mut text = text.to_owned();
         let mut names: Vec<(&String, &String)> = self.stages.iter().collect();
         names.extend(self.name.iter().map(|name| (&self.database, name)));
-        // One hidden name may begin like another.
+        // Replace the longest names first, because one may be a prefix of another.
         names.sort_by_key(|(hidden, _)| std::cmp::Reverse(hidden.len()));
         for (hidden, name) in names {
             text = text
@@ -213,8 +219,9 @@ impl WorkDatabase {
         text
     }
 
-    /// Statements during which the database has its final name: some extensions, checks and functions look at it. Nobody else sees that,
-    /// since the name is taken back in the same transaction. A database that has the name steps aside as long.
+    /// Wraps `sql` so that the database temporarily has its final name, which some extensions,
+    /// checks and functions read. The name is reverted in the same transaction, so no other session
+    /// sees it. A database that already has the name is renamed for the duration.
     pub(super) fn under_final_name(&self, session: &Session, sql: &str) -> Option<String> {
         let name = self.name.as_ref().filter(|name| **name != self.database)?;
         if !session.info().superuser {
@@ -234,7 +241,8 @@ impl WorkDatabase {
         ))
     }
 
-    /// Makes an object in the way in which the source came to it. `false` if there is none.
+    /// Tries to create an object in the way that it arose at the source. Returns `false` if there
+    /// is no such way.
     async fn make_otherwise(
         &self,
         session: &Session,
@@ -250,7 +258,7 @@ impl WorkDatabase {
             };
         }
         let mut ways = Vec::new();
-        // Of what rows can violate, only a check may ask for the database's name.
+        // Among constraint violations, only a check can depend on the database's name.
         if !state.starts_with("23") || state == SqlState::CHECK_VIOLATION.code() {
             ways.extend(self.under_final_name(session, &step.sql));
         }
@@ -273,7 +281,8 @@ impl WorkDatabase {
         Ok(false)
     }
 
-    /// Builds a unique index over rows that share keys, as the source has it. Who is no superuser gets one without `UNIQUE`.
+    /// Builds a unique index over rows with duplicate keys, as the source has it. If the role is
+    /// not a superuser, the index is built without `UNIQUE`.
     async fn index_duplicates(
         &self,
         session: &Session,
@@ -324,7 +333,8 @@ impl WorkDatabase {
         Ok(true)
     }
 
-    /// Runs a step's statements each for itself, in one transaction: what the server refuses is a problem, and the others hold.
+    /// Runs a step's statements separately, in one transaction. A rejected statement is reported as
+    /// a problem, and the others take effect.
     async fn make_apart(
         &self,
         session: &Session,
@@ -359,7 +369,7 @@ impl WorkDatabase {
         run(session, &context, &format!("{problems}\nCOMMIT")).await
     }
 
-    /// Makes event triggers, each for itself, inside a transaction in which there are no marks any more.
+    /// Creates each event trigger separately, inside the transaction that has dropped the marks.
     pub(super) async fn make_event_triggers(
         &self,
         session: &Session,
@@ -390,7 +400,7 @@ impl WorkDatabase {
     }
 }
 
-/// Tells of what was refused, as its mark says.
+/// Reports a rejection with the severity that its mark's prefix indicates.
 fn tell(
     progress: &dyn RestoreProgress,
     mark: &str,
@@ -410,7 +420,8 @@ fn tell(
     }
 }
 
-/// The step for who is no superuser: what another role granted is granted by a member of it.
+/// Adapts a step for a role that is not a superuser. Another role's grants are then made through
+/// membership in it.
 fn as_member(session: &Session, step: &Step) -> Option<Step> {
     let words = "SET SESSION AUTHORIZATION";
     let is_needed = !session.info().superuser && step.sql.contains(words);
@@ -420,7 +431,8 @@ fn as_member(session: &Session, step: &Step) -> Option<Step> {
     })
 }
 
-/// In the place of a policy that takes rows away: one that takes all of them. Without it, roles would see what they must not.
+/// Builds a substitute for a restrictive policy that hides all rows. Without it, roles would see
+/// rows that they must not.
 fn closed_policy(sql: &str) -> Option<String> {
     if !sql.trim_start().starts_with("CREATE POLICY ") || !sql.contains(" AS RESTRICTIVE ") {
         return None;
@@ -435,12 +447,13 @@ fn closed_policy(sql: &str) -> Option<String> {
     Some(format!("{head} {clause};\n"))
 }
 
-/// The view that a step gives its query: it stands there with the right columns and no rows, for what needed it before.
+/// Returns the view whose query this step sets. Until then the view is a placeholder with the right
+/// columns and no rows, for the objects that needed it earlier.
 fn replaced_view(sql: &str) -> Option<&str> {
     let (_, rest) = sql.split_once("CREATE OR REPLACE VIEW ")?;
     let is_first = sql.lines().find(|line| !line.starts_with("SET LOCAL "));
     is_first.filter(|line| line.starts_with("CREATE OR REPLACE VIEW "))?;
-    // Options may stand between the name and the query.
+    // Options may appear between the name and the query.
     let end = rest
         .find(" WITH (")
         .into_iter()
@@ -449,7 +462,8 @@ fn replaced_view(sql: &str) -> Option<&str> {
     rest.get(..end)
 }
 
-/// The statement that drops a view that has no query, and the views that read it: they would show nothing.
+/// Builds the statement that drops a placeholder view and the views that read it, which would all
+/// be empty.
 async fn drop_with_readers(session: &Session, view: &str) -> Result<String, Fault> {
     let sql = format!(
         "WITH RECURSIVE reader(oid) AS (SELECT pg_catalog.to_regclass({})::pg_catalog.oid \

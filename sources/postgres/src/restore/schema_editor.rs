@@ -1,8 +1,9 @@
-//! Renames tables with everything that names them.
+//! Renames tables and every reference to them.
 //!
-//! Definitions hold names in expressions, in texts that are references, in other objects' definitions. Instead of searching for them,
-//! the tables are made, without rows, in a database of their own; PostgreSQL renames and moves them there; and pg_dump
-//! writes the result down. The database is dropped at the end, or with the restore.
+//! Names appear in expressions, in text references and in the definitions of other objects. Instead
+//! of searching for them, we create the tables without rows in a scratch database. PostgreSQL
+//! renames and moves them there, and pg_dump dumps the result. The database is dropped at the end,
+//! or when the restore is discarded.
 
 use super::make::make;
 use super::owners::{grant, open_schemas};
@@ -19,9 +20,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const CONTEXT: &str = "cannot prepare the definitions of the tables";
 
-/// Types, functions and free sequences that a restored table may need: kind, schema, and the reference that finds one elsewhere.
-/// Those of extensions come with their extension. Functions are first: their references name types, which move after them; the functions
-/// that PostgreSQL makes with a range type do not move with it.
+/// Lists the types, functions and unowned sequences that a restored table may need: kind, schema,
+/// and a reference for looking the object up elsewhere. Members of extensions are omitted, because
+/// they come with their extension.
+///
+/// Functions come first, because their references name types that move later. The functions that
+/// PostgreSQL creates for a range type do not move with the type.
 const NEEDED: &str = "SELECT o.kind, o.schema, o.reference, o.finder FROM ( \
        SELECT CASE t.typtype WHEN 'd' THEN 'DOMAIN' ELSE 'TYPE' END AS kind, n.nspname AS schema, t.oid::pg_catalog.regtype::text AS reference, \
          'to_regtype' AS finder, t.oid AS oid, 'pg_catalog.pg_type'::pg_catalog.regclass AS class \
@@ -43,7 +47,8 @@ const NEEDED: &str = "SELECT o.kind, o.schema, o.reference, o.finder FROM ( \
      WHERE o.oid >= 16384 AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.deptype = 'e' AND e.classid = o.class \
        AND e.objid = o.oid) ORDER BY o.finder <> 'to_regprocedure', o.oid";
 
-/// Columns and domains whose defaults use a sequence: schema and name of the table or domain, and the column; the sequence's schema and name.
+/// Lists the columns and domains whose defaults use a sequence: schema and name of the table or
+/// domain, column, and schema and name of the sequence.
 const BORROWED: &str = "SELECT b.schema, b.name, b.attribute, m.nspname, s.relname FROM ( \
        SELECT n.nspname AS schema, c.relname AS name, a.attname AS attribute, 'pg_catalog.pg_attrdef'::pg_catalog.regclass AS class, f.oid \
        FROM pg_catalog.pg_attrdef AS f JOIN pg_catalog.pg_class AS c ON c.oid = f.adrelid \
@@ -57,7 +62,8 @@ const BORROWED: &str = "SELECT b.schema, b.name, b.attribute, m.nspname, s.relna
      JOIN pg_catalog.pg_class AS s ON s.oid = d.refobjid AND s.relkind = 'S' \
      JOIN pg_catalog.pg_namespace AS m ON m.oid = s.relnamespace";
 
-/// Indexes, owned sequences and statistics objects of a table: their kind, schema and name.
+/// Returns a query for the kind, schema and name of a table's indexes, owned sequences and
+/// statistics objects.
 fn followers(table: &str) -> String {
     let table = format!("{}::pg_catalog.regclass", literal(table));
     format!(
@@ -74,7 +80,8 @@ fn followers(table: &str) -> String {
 }
 
 impl TableRestore {
-    /// Makes the archive of the tables under their new names in the hidden schemas, and says what their expressions use.
+    /// Returns an archive of the tables under their new names in the hidden schemas, and the
+    /// dependencies of their expressions.
     pub(super) async fn renamed(
         &self,
         plan: &TablePlan,
@@ -84,7 +91,7 @@ impl TableRestore {
         let (target, scratch) = (&self.work_db.target, self.hidden.scratch());
         let maintenance = target.maintenance().await?;
         self.drop_scratch(&maintenance).await?;
-        // With the locale of the database that the tables go to: what cannot be there cannot be here either.
+        // Use the target database's locale, so that whatever would fail there also fails here.
         let outside = target.session(&self.work_db.database).await?;
         let facts = DatabaseFacts::capture(&outside).await?;
         let create = facts.create(&scratch, maintenance.info().major(), None);
@@ -109,7 +116,7 @@ impl TableRestore {
         Ok((bytes, expressions))
     }
 
-    /// Drops the scratch database, if it is there.
+    /// Drops the scratch database if it exists.
     pub(super) async fn drop_scratch(&self, maintenance: &Session) -> Result<(), Fault> {
         let scratch = quote(&self.hidden.scratch());
         let sql = format!("DROP DATABASE IF EXISTS {scratch} WITH (FORCE)");
@@ -120,7 +127,7 @@ impl TableRestore {
         for stage in self.stages.values() {
             run(session, CONTEXT, &format!("CREATE SCHEMA {}", quote(stage))).await?;
         }
-        // What the tables need and the target lacks waits beside them.
+        // Stage the dependencies that the target lacks along with the tables.
         for row in ask(session, CONTEXT, NEEDED).await? {
             let (kind, schema) = (row.text(0), row.text(1));
             let (reference, finder) = (row.text(2), row.text(3));
@@ -141,7 +148,7 @@ impl TableRestore {
             names.extend(own.map(|table| table.to_name.clone()));
             taken.insert(schema.clone(), names);
         }
-        // Names in between keep tables that swap names or schemas apart.
+        // Temporary names avoid collisions when tables swap names or schemas.
         for (number, table) in self.tables.iter().enumerate() {
             let old = qualified(&table.schema, &table.name);
             if let Some(names) = taken.get_mut(&table.to_schema) {
@@ -182,7 +189,8 @@ impl TableRestore {
             .ok_or_else(|| Fault::new(ErrorCode::Internal, "a schema without a stage"))
     }
 
-    /// Gives indexes, sequences and statistics of a table names that are free where they go.
+    /// Gives a table's indexes, sequences and statistics objects names that are unused in the
+    /// target schema.
     async fn rename_followers(
         &self,
         session: &Session,
@@ -208,7 +216,7 @@ impl TableRestore {
     }
 }
 
-/// Runs all steps, without marks.
+/// Runs all steps without recording progress marks.
 async fn build(session: &Session, plan: &Plan) -> Result<(), Fault> {
     let indexes = plan.indexes.iter().map(|index| match &index.split {
         Some(split) => &split.whole,
@@ -218,7 +226,8 @@ async fn build(session: &Session, plan: &Plan) -> Result<(), Fault> {
     let steps = plan.before.iter().chain(indexes);
     for step in steps.chain(after).chain(&plan.rights) {
         if let Err(fault) = make(session, None, step, CONTEXT).await {
-            // A sequence may belong to a table that is not restored, and an index to that of a parent that is not.
+            // A sequence may belong to a table that is not restored, and an index may attach to the
+            // index of such a parent.
             let stays = ["sequence owned by", "index attach"];
             if !stays.iter().any(|label| step.name.starts_with(label)) {
                 return Err(fault.context(&step.name));
@@ -228,7 +237,7 @@ async fn build(session: &Session, plan: &Plan) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Takes away the defaults that use some sequences.
+/// Drops the defaults that use any of `sequences`.
 async fn drop_defaults(
     session: &Session,
     sequences: &BTreeSet<(String, String)>,
@@ -254,7 +263,8 @@ fn between(number: usize) -> String {
     format!("holdfast between {number}")
 }
 
-/// `orders_pkey` becomes `orders_old_pkey` with its table, and is numbered if that is taken.
+/// Renames an object along with its table: `orders_pkey` becomes `orders_old_pkey`. Appends a
+/// number if that name is taken.
 fn free_name(name: &str, table: &str, to: &str, taken: &BTreeSet<String>) -> String {
     let wanted = match name.strip_prefix(table) {
         Some(rest) if table != to => cut(&format!("{to}{rest}")).into_owned(),
@@ -272,7 +282,7 @@ fn free_name(name: &str, table: &str, to: &str, taken: &BTreeSet<String>) -> Str
     candidate
 }
 
-/// Whether a reference leads to something.
+/// Returns whether `reference` resolves to an object.
 pub(crate) async fn exists(
     session: &Session,
     finder: &str,
@@ -284,13 +294,14 @@ pub(crate) async fn exists(
     );
     match ask(session, CONTEXT, &sql).await {
         Ok(rows) => Ok(rows.first().is_some_and(|row| row.flag(0))),
-        // Before version 16 a function is not looked for if a type of its arguments is missing.
+        // Before version 16, looking up a function fails if one of its argument types is missing.
         Err(fault) if fault.code == ErrorCode::NotFound => Ok(false),
         Err(fault) => Err(fault),
     }
 }
 
-/// Names of relations, types and statistics in a schema, which share one space as far as we care.
+/// Returns the names of the relations, types and statistics objects in a schema. We treat them as
+/// one namespace.
 pub(super) async fn names_in(session: &Session, schema: &str) -> Result<BTreeSet<String>, Fault> {
     let schema = literal(schema);
     let sql = format!(

@@ -1,4 +1,5 @@
-//! Restores single tables into a database that lives: in hidden schemas first, moved into their place at once.
+//! Restores individual tables into a live database. They are built in hidden schemas and then moved
+//! into place atomically.
 
 use super::indexes::IndexLimits;
 use super::load::LoadTarget;
@@ -25,29 +26,30 @@ use holdfast_types::{ErrorCode, Fault, RestoreOptions};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The mark whose note is the archive of the renamed tables, in hex: a resumed restore must see the same numbers.
+/// The mark that stores the archive of the renamed tables, in hex. A resumed restore must see the
+/// same entry ids.
 const ARCHIVE: &str = "archive";
 
-/// The mark whose note says what the expressions of the renamed tables use.
+/// The mark that stores the dependencies of the renamed tables' expressions.
 const EXPRESSIONS: &str = "expressions";
 
 /// A table to be restored into an existing database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StagedTable {
-    /// Its identity at the source.
+    /// The table's OID at the source.
     pub oid: Oid,
     /// Its schema at the source.
     pub schema: String,
     /// Its name at the source.
     pub name: String,
-    /// The schema that it goes to; made if it does not exist.
+    /// The target schema. It is created if it does not exist.
     pub to_schema: String,
-    /// The name that it gets.
+    /// The target name.
     pub to_name: String,
 }
 
 impl StagedTable {
-    /// What it is and the name that it gets, for messages: as other objects are named.
+    /// Returns the kind and new name for messages, in the same format as for other objects.
     #[must_use]
     pub fn new_name(&self) -> String {
         let (schema, name) = (self.to_schema.escape_debug(), self.to_name.escape_debug());
@@ -55,26 +57,27 @@ impl StagedTable {
     }
 }
 
-/// Tables that are being restored into an existing database. Every method can be called again after a failure or a crash, and then
-/// goes on.
+/// A restore of tables into an existing database. After a failure or crash, every method can be
+/// called again and resumes its work.
 ///
-/// The order: [`plan`](Self::plan), [`prepare`](Self::prepare), rows through [`session`](Self::session) into [`load_target`](Self::load_target),
+/// Call order: [`plan`](Self::plan), [`prepare`](Self::prepare), load rows through
+/// [`session`](Self::session) into [`load_target`](Self::load_target),
 /// [`sequences`](Self::sequences), [`finish`](Self::finish), [`publish`](Self::publish).
 #[derive(Debug, Clone)]
 pub struct TableRestore {
     pub(super) work_db: WorkDatabase,
     pub(super) hidden: RestoreName,
     pub(super) facts: DatabaseFacts,
-    /// Sorted by object id.
+    /// Sorted by OID.
     pub(super) tables: Arc<Vec<StagedTable>>,
-    /// For each schema that something may go to, the hidden one in which it waits.
+    /// Maps each possible target schema to its hidden staging schema.
     pub(super) stages: BTreeMap<String, String>,
     pub(super) requested: RestoreOptions,
     pub(super) options: PlanOptions,
 }
 
 impl TableRestore {
-    /// A restore of tables of the database that `facts` describe into `database`.
+    /// Creates a restore of `tables` into `database`. `facts` describes their source database.
     #[must_use]
     pub fn new(
         target: Target,
@@ -85,7 +88,8 @@ impl TableRestore {
         requested: RestoreOptions,
     ) -> Self {
         tables.sort_by_key(|table| table.oid);
-        // What the tables need goes where it was, so both old and new schemas have a stage.
+        // Dependencies keep their original schema, so both old and new schemas need a staging
+        // schema.
         let schemas: std::collections::BTreeSet<String> = tables
             .iter()
             .flat_map(|table| [table.schema.clone(), table.to_schema.clone()])
@@ -123,23 +127,24 @@ impl TableRestore {
         }
     }
 
-    /// How the names in the definitions are looked for, as the backup has them.
+    /// Sets how names in the definitions are resolved, as recorded in the backup.
     #[must_use]
     pub fn with_lookups(mut self, lookups: Lookups) -> Self {
         self.options.lookups = lookups;
         self
     }
 
-    /// The marks of this restore.
+    /// Returns the progress marks of this restore.
     #[must_use]
     pub fn marks(&self) -> &Marks {
         &self.work_db.marks
     }
 
-    /// Makes the tables in hidden schemas, without indexes and constraints. `tool` must not be older than the target server.
+    /// Creates the tables in hidden schemas, without indexes and constraints. `tool` must not be
+    /// older than the target server.
     ///
     /// # Errors
-    /// What the server says.
+    /// Any server error.
     pub async fn prepare(
         &self,
         plan: &TablePlan,
@@ -188,7 +193,7 @@ impl TableRestore {
         Ok(notes.into_iter().next().map(|(_, note)| note))
     }
 
-    /// What makes the tables, as it was kept when they were prepared.
+    /// Returns the plan for the definitions that were stored when the tables were prepared.
     async fn steps(&self, session: &Session) -> Result<Plan, Fault> {
         let damaged = || Fault::new(ErrorCode::Corrupted, "the tables' definitions are damaged");
         let hex = self.stored(session).await?.ok_or_else(|| {
@@ -216,23 +221,24 @@ impl TableRestore {
         Ok(Plan::of(&archive, &options))
     }
 
-    /// A session that loads rows.
+    /// Opens a session for loading rows.
     ///
     /// # Errors
-    /// What opening a session gives.
+    /// If the session cannot be opened.
     pub async fn session(&self) -> Result<Session, Fault> {
         self.work_db.open_as_application().await
     }
 
-    /// Puts all checks off until the rows are there, because one refused a row. `false` if there was none.
+    /// Defers all check constraints until the rows are loaded, because one rejected a row. Returns
+    /// `false` if there were none.
     ///
     /// # Errors
-    /// What the server says.
+    /// Any server error.
     pub async fn put_checks_off(&self) -> Result<bool, Fault> {
         self.work_db.take_all_checks_away().await
     }
 
-    /// Where rows of a table with this layout go until it is published.
+    /// Returns the staged table that receives the rows of `layout` until it is published.
     #[must_use]
     pub fn load_target(&self, layout: &Layout) -> Option<LoadTarget> {
         let place = (self.tables).binary_search_by_key(&layout.oid, |staged| staged.oid);
@@ -244,10 +250,10 @@ impl TableRestore {
         })
     }
 
-    /// Sets the sequences of the tables' columns, and those that came along with the tables.
+    /// Sets the sequences of the tables' columns, and those restored along with the tables.
     ///
     /// # Errors
-    /// What the server says.
+    /// Any server error.
     pub async fn sequences(&self, values: &[SequenceValue]) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
         let tables = self.tables.iter();
@@ -288,7 +294,7 @@ impl TableRestore {
         Ok(())
     }
 
-    /// Sets a sequence that belongs to none of the tables, if it came along.
+    /// Sets a sequence that none of the tables owns, if it was restored with them.
     async fn free_sequence(&self, session: &Session, value: &SequenceValue) -> Result<(), Fault> {
         let Some(stage) = self.stages.get(&value.schema).filter(|_| !value.is_unknown) else {
             return Ok(());
@@ -305,10 +311,10 @@ impl TableRestore {
         run(session, "cannot set sequences", &sql).await
     }
 
-    /// Builds indexes and constraints, foreign keys, triggers, policies, comments and rights.
+    /// Builds indexes, constraints, foreign keys, triggers, policies, comments and privileges.
     ///
     /// # Errors
-    /// What the server says, naming the object.
+    /// Any server error, with the name of the object.
     pub async fn finish(
         &self,
         limits: IndexLimits,
@@ -321,7 +327,7 @@ impl TableRestore {
             .await?;
         self.work_db.put_checks_back(progress).await?;
         self.work_db.after(&steps.after, limits, progress).await?;
-        // The hidden schemas themselves have no rights worth keeping.
+        // The privileges on the hidden schemas themselves need not be kept.
         self.work_db
             .in_order(
                 &session,
@@ -334,16 +340,18 @@ impl TableRestore {
         self.work_db.tell_problems(&session, progress).await
     }
 
-    /// Moves everything into its place, in one transaction. That it was moved already is no error.
+    /// Moves everything into place in one transaction. Idempotent.
     ///
     /// # Errors
-    /// `AlreadyExists` if a name was taken meanwhile; `NotFound` if the restore is gone; what the server says.
+    /// `AlreadyExists` if a name has since been taken, `NotFound` if the restore no longer exists,
+    /// or any server error.
     pub async fn publish(&self) -> Result<(), Fault> {
         self.publish_into(&BTreeMap::new()).await.map(|_| ())
     }
 
-    /// The same, with statements that make schemas which are not there. If the server refuses these, such schemas are made without owner and rights of
-    /// their own: `false`.
+    /// Publishes the tables, using the statements in `schemas` to create missing schemas. If the
+    /// server rejects these, creates the schemas without their original owner and privileges, and
+    /// returns `false`.
     ///
     /// # Errors
     /// As [`Self::publish`].
@@ -369,7 +377,8 @@ impl TableRestore {
         schemas: &BTreeMap<String, String>,
     ) -> Result<(), Fault> {
         let context = "cannot publish the restored tables";
-        // Whoever throws the restore away drops the marks first: from then on nothing is published, not even in part.
+        // Discarding a restore drops the marks first. After that nothing is published, not even in
+        // part.
         let mut sql = format!(
             "BEGIN; SET LOCAL synchronous_commit = on; {}\n",
             self.work_db.marks.lock_statement()
@@ -418,10 +427,10 @@ impl TableRestore {
         Ok(())
     }
 
-    /// Throws the restore away. That there is nothing to throw away is no error; published tables stay.
+    /// Discards the restore. Succeeds if there is nothing to discard. Published tables remain.
     ///
     /// # Errors
-    /// What the server says.
+    /// Any server error.
     pub async fn discard(&self) -> Result<(), Fault> {
         let context = "cannot throw the restored tables away";
         let maintenance = self.work_db.target.maintenance().await?;
@@ -437,8 +446,10 @@ impl TableRestore {
     }
 }
 
-/// What waits in a hidden schema and moves on its own: not what moves with its table. Functions are first: their references name types,
-/// which move after them; the functions that PostgreSQL makes with a range type do not move with it.
+/// Returns a query for the objects in a hidden schema, except those that move with their table.
+///
+/// Functions come first, because their references name types that move later. The functions that
+/// PostgreSQL creates for a range type do not move with the type.
 fn staged_objects(stage: &str) -> String {
     let stage = format!(
         "(SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = {})",

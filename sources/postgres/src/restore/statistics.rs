@@ -1,4 +1,4 @@
-//! Statistics for the planner, of several tables at once.
+//! Collects planner statistics for several tables in parallel.
 
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
@@ -13,8 +13,10 @@ use crate::identifier::literal;
 use crate::session::Session;
 use crate::text_row::{ask, run};
 
-/// All tables, the largest last. Partitions come with the table that they are of, unless that has a foreign one: its statistics are made of rows that another
-/// server has. Of the catalogs only those that grew much are worth it, the others were analyzed when their template was made.
+/// Lists the tables to analyse, largest last. Partitions are analysed with their parent, unless it
+/// has a foreign partition: the parent's statistics would need rows from another server. System
+/// catalogs are included only if they are large. The others were analysed when their template was
+/// created.
 const TABLES: &str = "WITH RECURSIVE mixed(oid) AS (SELECT i.inhparent FROM pg_catalog.pg_inherits AS i \
          JOIN pg_catalog.pg_class AS f ON f.oid = i.inhrelid AND f.relkind = 'f' \
        UNION SELECT i.inhparent FROM mixed JOIN pg_catalog.pg_inherits AS i ON i.inhrelid = mixed.oid) \
@@ -27,8 +29,8 @@ const TABLES: &str = "WITH RECURSIVE mixed(oid) AS (SELECT i.inhparent FROM pg_c
      ORDER BY c.relkind = 'p', 2, 1 DESC";
 
 impl WorkDatabase {
-    /// Gathers statistics. Those of an index on an expression run its function, under the search path of its table. That one table's fail is no
-    /// reason to fail, nor to leave the others without.
+    /// Collects statistics. Analysing an expression index runs its function under the table's
+    /// search path. A failure on one table neither fails the restore nor skips the other tables.
     pub(super) async fn analyze(
         &self,
         session: &Session,
@@ -75,10 +77,12 @@ impl WorkDatabase {
     }
 }
 
-/// A table that is analyzed: its qualified and quoted name, its bytes, and the search path that functions of its indexes need.
+/// A table to analyse: its quoted, qualified name, its size in bytes, and the search path that its
+/// index functions need.
 type TableToAnalyze<'a> = (String, u64, Option<&'a String>);
 
-/// Analyzes small tables with one statement; `false` if there are not several, or if it fails: which one it was is found one by one.
+/// Analyses small tables in one statement. Returns `false` if there are fewer than two or the
+/// statement fails. The caller then analyses them one by one.
 async fn analyze_together(session: &Session, tables: &[TableToAnalyze<'_>]) -> bool {
     if tables.len() < 2 {
         return false;
@@ -88,7 +92,7 @@ async fn analyze_together(session: &Session, tables: &[TableToAnalyze<'_>]) -> b
     run(session, "cannot gather statistics", &sql).await.is_ok()
 }
 
-/// Analyzes a table and its partitions.
+/// Analyses a table and its partitions.
 async fn analyze_all_of(
     session: &Session,
     table: &str,
@@ -98,7 +102,7 @@ async fn analyze_all_of(
         return Ok(());
     };
     progress.warning(&format!("not analyzed: {refusal}"));
-    // One partition ends the whole statement.
+    // One failing partition aborts the whole statement.
     let sql = format!(
         "SELECT pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname) \
          FROM pg_catalog.pg_partition_tree(pg_catalog.to_regclass({})) AS t \
@@ -113,11 +117,11 @@ async fn analyze_all_of(
     Ok(())
 }
 
-/// Gives why there are no statistics, if there are none.
+/// Analyses one table, and returns the reason if that fails.
 async fn analyze_one(session: &Session, table: &str) -> Result<Option<Fault>, Fault> {
     let context = format!("cannot gather statistics of {table}");
     match run(session, &context, &format!("ANALYZE {table}")).await {
-        // Whatever the reason is: only a session that is gone ends the restore's attempt.
+        // Only a lost session ends the restore attempt. Any other error is tolerated.
         Err(fault) => match run(session, &context, "SELECT 1").await {
             Ok(()) => Ok(Some(fault)),
             Err(_) => Err(fault),

@@ -1,4 +1,4 @@
-//! The server that a restore writes.
+//! The target server of a restore.
 
 use crate::dsn::Dsn;
 use crate::identifier::literal;
@@ -7,18 +7,19 @@ use crate::text_row::{ask, run};
 use holdfast_env::Env;
 use holdfast_types::Fault;
 
-/// Settings of every session that makes objects, beyond those of all sessions: what pg_restore sets too; and a lost second of work is
-/// only repeated, since marks are lost with it.
+/// Additional settings for sessions that create objects. They include those that pg_restore sets.
+/// Asynchronous commit is safe: marks are lost together with their work, so a lost second of work
+/// is simply repeated.
 const SETTINGS: &str = "SET check_function_bodies = off; SET synchronous_commit = off; \
      SET default_tablespace = ''; RESET max_parallel_workers_per_gather;";
 
-/// Statements as one transaction that survives a crash of the server, with all that was committed
-/// before it. For the last step of a restore, which nobody would repeat.
+/// Wraps statements in a transaction that survives a server crash, along with all earlier commits.
+/// Use it for the last step of a restore, which is never repeated.
 pub(crate) fn durable_transaction(sql: &str) -> String {
     format!("BEGIN; SET LOCAL synchronous_commit = on; {sql}; COMMIT")
 }
 
-/// The server that a restore writes.
+/// The target server of a restore.
 #[derive(Debug, Clone)]
 pub struct Target {
     env: Env,
@@ -26,39 +27,39 @@ pub struct Target {
 }
 
 impl Target {
-    /// The server that a connection string names; its database is the one for maintenance.
+    /// Creates a target from a connection string, whose database is the maintenance database.
     #[must_use]
     pub fn new(env: Env, dsn: Dsn) -> Self {
         Self { env, dsn }
     }
 
-    /// The outside world.
+    /// Returns the environment.
     #[must_use]
     pub fn env(&self) -> &Env {
         &self.env
     }
 
-    /// How the server is reached.
+    /// Returns the server's connection parameters.
     #[must_use]
     pub fn dsn(&self) -> &Dsn {
         &self.dsn
     }
 
-    /// A session in the database for maintenance: it makes, renames and drops databases.
+    /// Opens a session in the maintenance database, for creating, renaming and dropping databases.
     ///
     /// # Errors
-    /// What opening a session gives.
+    /// If the session cannot be opened.
     pub async fn maintenance(&self) -> Result<Session, Fault> {
         let session = Session::connect(&self.env, &self.dsn, Purpose::Control).await?;
         run(&session, "cannot set up a session", SETTINGS).await?;
         Ok(session)
     }
 
-    /// A session in a database that makes objects and loads rows. It waits for locks as long as all sessions do: an application may
-    /// be at work beside it.
+    /// Opens a session for creating objects and loading rows. It keeps the usual lock timeout,
+    /// because an application may be using the database.
     ///
     /// # Errors
-    /// What opening a session gives.
+    /// If the session cannot be opened.
     pub async fn session(&self, database: &str) -> Result<Session, Fault> {
         let dsn = self.dsn.with_database(database);
         let session = Session::connect(&self.env, &dsn, Purpose::Control).await?;
@@ -66,11 +67,11 @@ impl Target {
         Ok(session)
     }
 
-    /// A session in a hidden database, where nobody else is: it waits for its own neighbours as long as they need, and functions
-    /// find what they found at the source.
+    /// Opens a session in a hidden database. It has no lock timeout, because only the restore's own
+    /// sessions are there. `search_path` lets functions resolve names as they did at the source.
     ///
     /// # Errors
-    /// What opening a session gives.
+    /// If the session cannot be opened.
     pub async fn hidden_session(
         &self,
         database: &str,
@@ -82,12 +83,13 @@ impl Target {
         Ok(session)
     }
 
-    /// Lets functions find what they found at the source.
+    /// Sets the search path, so that functions resolve names as they did at the source.
     pub(super) async fn find_as(session: &Session, search_path: Option<&str>) -> Result<(), Fault> {
         let Some(path) = search_path else {
             return Ok(());
         };
-        // The value comes as the catalog has it, a list already quoted: set as one text it is read as such.
+        // The value is an already quoted list from the catalog. Passed as one string, it is parsed
+        // as a list.
         let sql = format!(
             "SELECT pg_catalog.set_config('search_path', {}, false)",
             literal(path)
@@ -95,10 +97,10 @@ impl Target {
         run(session, "cannot set up a session", &sql).await
     }
 
-    /// Whether a database exists.
+    /// Returns whether a database exists.
     ///
     /// # Errors
-    /// What the server says.
+    /// Any server error.
     pub async fn has_database(&self, session: &Session, name: &str) -> Result<bool, Fault> {
         let sql = format!(
             "SELECT FROM pg_catalog.pg_database WHERE datname = {}",

@@ -1,5 +1,5 @@
-//! Runs small steps many in one transaction: nearly all succeed, and the server is waited for once. If one does not, all of them are run by themselves, and
-//! the one is named.
+//! Batches small steps into one transaction. Nearly all steps succeed, so this saves round trips.
+//! If one fails, all are rerun individually to identify it.
 
 use std::collections::VecDeque;
 
@@ -10,19 +10,21 @@ use crate::session::Session;
 use crate::text_row::run;
 use holdfast_types::Fault;
 
-/// Steps of one transaction at most: what they make is locked until its end.
+/// The maximum number of steps per transaction. Their objects stay locked until it ends.
 const TOGETHER: usize = 50;
 
-/// Bytes of a table that is small enough.
+/// The maximum size of a table whose steps are batched.
 pub(super) const SMALL_BYTES: u64 = 1 << 20;
 
-/// Bytes of the tables of one group at most, so that several sessions share the work.
+/// The maximum total size of the tables in a batch, so that several sessions share the work.
 const TOGETHER_BYTES: u64 = 4 << 20;
 
-/// How steps begin that make something in a tablespace. It holds for the rest of the transaction.
+/// The prefix of steps that create an object in a tablespace. The setting lasts for the rest of the
+/// transaction.
 const TABLESPACE: &str = "SET LOCAL default_tablespace";
 
-/// Cuts things into groups, in their order: those that follow one another go together if they share something, and every other one is by itself.
+/// Splits items into batches, preserving order. Consecutive items with the same `shared` value are
+/// batched. Every other item stands alone.
 pub(super) fn in_groups<T, S: PartialEq>(
     things: impl IntoIterator<Item = T>,
     size: impl Fn(&T) -> u64,
@@ -46,15 +48,19 @@ pub(super) fn in_groups<T, S: PartialEq>(
     groups
 }
 
-/// What steps share that run in one transaction: where their names are looked for. `None` for a step on a large table, and for one of which it is compared
-/// what it made.
+/// Returns the name lookup that steps must share to be batched. Returns `None` for a step on a
+/// large table, or one whose result must be compared.
 pub(super) fn shared_lookup(step: &Step, bytes: u64) -> Option<Lookup> {
     (bytes <= SMALL_BYTES && step.lookup.uses.is_none()).then(|| step.lookup.clone())
 }
 
 impl WorkDatabase {
-    /// Runs steps with the same [`shared_lookup`] that were not run before, and leaves their marks, in one transaction. `false` if one fails, or if an
-    /// application would meet the locks of all of them; then none was run, and [`WorkDatabase::make`] finds another way for the one, or names it.
+    /// Runs pending steps with the same [`shared_lookup`] and records their marks, in one
+    /// transaction.
+    ///
+    /// Returns `false` if a step fails, or if the combined locks could block an application. No
+    /// step has run in that case, and [`WorkDatabase::make`] works around the failing step or
+    /// reports it.
     ///
     /// # Errors
     /// If the session is lost.
@@ -74,7 +80,8 @@ impl WorkDatabase {
         let context = "cannot restore several objects at once";
         let marks = steps.iter();
         let marks = marks.map(|step| self.marks.statement(&step.mark, None));
-        // A sequence has no tablespace of its own, and must not get that of the table before it.
+        // A sequence has no tablespace of its own, and must not inherit that of the preceding
+        // table.
         let statements = steps
             .iter()
             .map(|step| match step.sql.starts_with(TABLESPACE) {

@@ -1,4 +1,5 @@
-//! Databases that hold nothing of a user's: one that a provider made, or that every server has. A restore may take their place.
+//! Detects databases without user data, such as those that a provider creates or that every server
+//! has. A restore may replace them.
 
 use super::target::Target;
 use crate::identifier::literal;
@@ -9,7 +10,7 @@ use std::collections::BTreeSet;
 
 const CONTEXT: &str = "cannot look into the database of that name";
 
-/// Catalogs of what users make, in an order in which it can be dropped.
+/// The system catalogs of user objects, in a valid drop order.
 const CATALOGS: [&str; 23] = [
     "pg_event_trigger",
     "pg_publication",
@@ -36,14 +37,14 @@ const CATALOGS: [&str; 23] = [
     "pg_ts_template",
 ];
 
-/// Objects whose numbers are below this one came with the server.
+/// The first user OID. Objects with lower OIDs are built in.
 const FIRST_OF_USERS: u32 = 16384;
 
-/// The database that new ones are copies of.
+/// The template for new databases.
 const MODEL: &str = "template1";
 
-/// A query for what users made in the session's database: its catalog, its number, and its place in the order of dropping. What came with an
-/// extension is left out, and so are the schema `public` and temporary tables.
+/// Returns a query for the user objects in the session's database: catalog, OID and position in the
+/// drop order. Omits members of extensions, the schema `public` and temporary tables.
 pub(super) fn objects() -> String {
     let lists: Vec<String> = CATALOGS
         .iter()
@@ -66,11 +67,11 @@ pub(super) fn objects() -> String {
 }
 
 impl Target {
-    /// Whether a database that exists is the role's, and holds nothing but what every new one of the server has. One that the role may not enter
-    /// counts as another's.
+    /// Returns whether an existing database belongs to the role and contains only what every new
+    /// database on the server does. Returns `false` if the role cannot connect to it.
     ///
     /// # Errors
-    /// What passes by itself.
+    /// Transient errors.
     pub async fn is_vacant(&self, database: &str) -> Result<bool, Fault> {
         let session = self.maintenance().await?;
         let sql = format!(
@@ -88,16 +89,17 @@ impl Target {
         if !objects.is_empty() && database != MODEL {
             let common = self.names_of_objects(MODEL).await?;
             objects.retain(|object| !common.contains(object));
-            // A table that every new database has may have got rows since.
+            // A table from the template may have gained rows since.
             return Ok(objects.is_empty() && !self.holds_rows(database).await?);
         }
         Ok(objects.is_empty())
     }
 
-    /// Whether an interrupted `DROP DATABASE` left a database behind, which nobody can enter any more.
+    /// Returns whether an interrupted `DROP DATABASE` left the database behind. Such a database
+    /// accepts no connections.
     ///
     /// # Errors
-    /// What the server says.
+    /// Any server error.
     pub(crate) async fn is_half_dropped(
         &self,
         session: &Session,
@@ -110,7 +112,8 @@ impl Target {
         Ok(!ask(session, CONTEXT, &sql).await?.is_empty())
     }
 
-    /// Whether there are large objects, or tables that are no extension's and have ever held a row.
+    /// Returns whether the database has large objects, or non-extension tables that have ever held
+    /// a row.
     async fn holds_rows(&self, database: &str) -> Result<bool, Fault> {
         let session = self.session(database).await?;
         let sql = format!(

@@ -14,26 +14,27 @@ use crate::text_row::{ask, run};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Tables asked about in one query.
+/// The number of tables per query.
 const ASK_BATCH: usize = 500;
 
-/// A database that is being filled, alone or beside an application.
+/// A database that is being restored into. An application may be using it.
 #[derive(Debug, Clone)]
 pub(super) struct WorkDatabase {
     pub(super) target: Target,
     pub(super) database: String,
-    /// The name that the database gets, if it is hidden: nobody else is in it then.
+    /// The final name, if the database is hidden. Only the restore connects to a hidden database.
     pub(super) name: Option<String>,
     pub(super) marks: Marks,
-    /// The schemas that are the restore's own, each with the schema that its things go to; none where the whole database is.
+    /// Maps each staging schema to its target schema. Empty if the whole database belongs to the
+    /// restore.
     pub(super) stages: BTreeMap<String, String>,
-    /// The search path of the application, for functions that count on it.
+    /// The application's search path, for functions that depend on it.
     pub(super) search_path: Option<String>,
-    /// Settings that the database has for everybody.
+    /// The database's settings that apply to all roles.
     pub(super) settings: Vec<Setting>,
 }
 
-/// What is known of a table before its indexes are built.
+/// Properties of a table before its indexes are built.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TableFacts {
     pub(super) bytes: u64,
@@ -43,7 +44,7 @@ pub(super) struct TableFacts {
 }
 
 impl WorkDatabase {
-    /// A session for definitions: names are qualified in them.
+    /// Opens a session for definitions, whose names are all qualified.
     pub(super) async fn open(&self) -> Result<Session, Fault> {
         if self.name.is_some() {
             self.target.hidden_session(&self.database, None).await
@@ -52,7 +53,7 @@ impl WorkDatabase {
         }
     }
 
-    /// A session for what runs functions of the application.
+    /// Opens a session for statements that run application functions.
     pub(super) async fn open_as_application(&self) -> Result<Session, Fault> {
         let path = self.search_path.as_deref();
         if self.name.is_some() {
@@ -63,8 +64,8 @@ impl WorkDatabase {
         Ok(session)
     }
 
-    /// A session for what is computed from rows, such as materialized views: under the database's own settings, as far as these change what
-    /// comes out.
+    /// Opens a session for computing derived data, such as materialised views. It applies those
+    /// database settings that affect query results.
     pub(super) async fn open_to_compute(&self) -> Result<Session, Fault> {
         let session = self.open_as_application().await?;
         let settings = self.settings.iter().filter(|it| is_of_results(&it.name));
@@ -74,7 +75,7 @@ impl WorkDatabase {
                 literal(name),
                 literal(value)
             );
-            // That a setting is missing is told when the database gets it.
+            // A missing setting is reported when it is applied to the database.
             match run(&session, "cannot set up a session", &sql).await {
                 Err(fault) if fault.is_retryable() => return Err(fault),
                 _ => {}
@@ -83,7 +84,7 @@ impl WorkDatabase {
         Ok(session)
     }
 
-    /// Runs steps one after the other, without those that were run before.
+    /// Runs steps in order, skipping those that already ran.
     pub(super) async fn in_order(
         &self,
         session: &Session,
@@ -110,8 +111,9 @@ impl WorkDatabase {
         self.marks.flush(session, phase).await
     }
 
-    /// Runs what comes after rows and indexes; foreign keys are added first and validated in parallel at the end. A foreign key
-    /// that the rows do not satisfy stays without validation, with a problem: the source held them so.
+    /// Runs the steps that follow rows and indexes. Foreign keys are added first and validated in
+    /// parallel at the end. If the rows violate a foreign key, it stays unvalidated and a problem
+    /// is reported, because the source had the same rows.
     pub(super) async fn after(
         &self,
         steps: &[OrderedStep],
@@ -131,7 +133,7 @@ impl WorkDatabase {
         let (mut ordered, mut checks) = (Vec::new(), Vec::new());
         for step in steps {
             match &step.validated {
-                // Before version 18 a partitioned table cannot have a foreign key that is not valid.
+                // Before version 18, a partitioned table cannot have a `NOT VALID` foreign key.
                 Some(split) if !facts.get(&split.table).is_some_and(|f| f.is_partitioned) => {
                     ordered.push(split.add.clone());
                     let bytes = facts.get(&split.table).map_or(0, |facts| facts.bytes);
@@ -168,7 +170,8 @@ impl WorkDatabase {
     }
 }
 
-/// Whether a setting changes what queries give: those of applications and extensions have a dot in their names.
+/// Returns whether a setting can affect query results. Settings of applications and extensions have
+/// a dot in their names.
 fn is_of_results(name: &str) -> bool {
     let name = name.to_lowercase();
     name.contains('.')
@@ -188,7 +191,7 @@ fn is_of_results(name: &str) -> bool {
         .contains(&name.as_str())
 }
 
-/// Sizes and kinds of tables, by their qualified and quoted names.
+/// Returns the sizes and kinds of tables, keyed by quoted, qualified name.
 pub(super) async fn table_facts(
     session: &Session,
     tables: &BTreeSet<String>,

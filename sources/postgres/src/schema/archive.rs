@@ -1,7 +1,8 @@
 //! Reads the table of contents of an archive in pg_dump's custom format.
 //!
-//! `pg_restore -l` prints the same, but with line breaks in names replaced, without dependencies and without the statements. Here
-//! names and texts are exact, every object runs as its own transaction over our own connection, and nothing is ever passed to `psql`.
+//! `pg_restore -l` prints it too, but replaces line breaks in names and omits dependencies and
+//! statements. Parsing it here keeps names and text exact. Every object runs in its own transaction
+//! over our own connection, and nothing is ever passed to `psql`.
 
 use super::entry::{Entry, EntryId, Section};
 use super::text;
@@ -12,25 +13,25 @@ use std::collections::BTreeMap;
 /// The first bytes of every archive.
 const MAGIC: &[u8] = b"PGDMP";
 
-/// Most entries that an archive may say it has: guards the memory against a damaged count.
+/// The maximum entry count. Limits memory use if the count is corrupt.
 const MOST_ENTRIES: usize = 10_000_000;
 
-/// The custom format among pg_dump's formats.
+/// pg_dump's code for the custom format.
 const FORMAT_CUSTOM: u8 = 1;
 
-/// The major version of the archive formats that are read.
+/// The supported major version of the archive format.
 const FORMAT_MAJOR: u8 = 1;
 
-/// Archive format of PostgreSQL 12, which knows access methods of tables.
+/// The archive format of PostgreSQL 12, which adds table access methods.
 const VERSION_ACCESS_METHOD: u32 = version(1, 14);
 
-/// Archive format of PostgreSQL 16, which names the compression.
+/// The archive format of PostgreSQL 16, which adds the compression algorithm.
 const VERSION_COMPRESSION: u32 = version(1, 15);
 
-/// Archive format of PostgreSQL 17, which says the kind of each relation.
+/// The archive format of PostgreSQL 17, which adds the kind of each relation.
 const VERSION_RELATION_KIND: u32 = version(1, 16);
 
-/// The newest archive format that is known; `pg_dump` of PostgreSQL 17 and later writes it.
+/// The newest known archive format, written by `pg_dump` 17 and later.
 const NEWEST_VERSION: u32 = VERSION_RELATION_KIND;
 
 const fn version(major: u8, minor: u8) -> u32 {
@@ -42,11 +43,11 @@ const fn version(major: u8, minor: u8) -> u32 {
 pub struct Archive {
     /// The database that was dumped.
     pub database: String,
-    /// The version of its server, as that reports it.
+    /// The version that the server reported.
     pub server_version: String,
     /// The version of the pg_dump that wrote it.
     pub dump_version: String,
-    /// The objects, in an order in which they can be made.
+    /// The objects, in a valid creation order.
     pub entries: Vec<Entry>,
 }
 
@@ -54,21 +55,23 @@ impl Archive {
     /// Reads the table of contents.
     ///
     /// # Errors
-    /// `Corrupted` if it is cut off or not an archive; `Unsupported` if it is of another format.
+    /// `Corrupted` if the data is truncated or not an archive. `Unsupported` if it has another
+    /// format.
     pub fn parse(bytes: &[u8]) -> Result<Self, Fault> {
         let mut reader = ArchiveReader::open(bytes)?;
         let archive = reader.contents();
         if reader.version <= NEWEST_VERSION {
             return archive;
         }
-        // A newer format may differ only in what it can hold. It is laid out as the newest known one if it can be read like that to its last byte.
+        // A newer format may differ only in what it can contain. Accept it if it parses to the last
+        // byte with the newest known layout.
         match archive {
             Ok(archive) if reader.rest.is_empty() => Ok(archive),
             _ => Err(unknown_format(reader.version)),
         }
     }
 
-    /// The entries by their numbers.
+    /// Returns the entries, keyed by id.
     #[must_use]
     pub fn by_id(&self) -> BTreeMap<EntryId, &Entry> {
         let entries = self.entries.iter();
@@ -138,10 +141,11 @@ impl<'a> ArchiveReader<'a> {
         Ok(reader)
     }
 
-    /// All that follows the header.
+    /// Reads everything after the header.
     fn contents(&mut self) -> Result<Archive, Fault> {
         for _ in 0..7 {
-            // The time of the dump, by the client's clock: seconds to years, and summer time.
+            // The dump's time by the client's clock: seconds to years, and the daylight saving
+            // flag.
             self.int()?;
         }
         let database = self.text()?.unwrap_or_default();
@@ -177,7 +181,7 @@ impl<'a> ArchiveReader<'a> {
         Ok(self.take(1)?.first().copied().unwrap_or_default())
     }
 
-    /// A sign and the magnitude, least byte first.
+    /// Reads a sign byte and a little-endian magnitude.
     fn int(&mut self) -> Result<i32, Fault> {
         let negative = self.byte()? != 0;
         let size = self.int_size;
@@ -278,7 +282,7 @@ mod tests {
         bytes
     }
 
-    /// An archive of one table, as pg_dump of the given format writes it.
+    /// Builds an archive of one table, as pg_dump writes it in the given format version.
     fn archive(minor: u8) -> Vec<u8> {
         let mut bytes = b"PGDMP\x01".to_vec();
         bytes.extend([minor, 0, 4, 8, 1]);

@@ -1,12 +1,12 @@
-//! What of a schema cannot be made without some of it.
+//! Finds the schema objects that depend on given ones.
 
 use super::archive::Archive;
 use super::entry::{Entry, EntryId, Kind};
 use std::collections::BTreeSet;
 
 impl Archive {
-    /// Some entries with everything that needs them: what belongs to a table, views of it, foreign keys to it, its partitions. A sequence of a
-    /// table stays if something else takes numbers from it.
+    /// Returns `first` and all its dependents: a table's own objects, views on it, foreign keys to
+    /// it, and its partitions. A table's sequence is not included if another object uses it.
     pub(crate) fn with_dependents(&self, first: BTreeSet<EntryId>) -> BTreeSet<EntryId> {
         let by_id = self.by_id();
         let mut gone = first;
@@ -30,7 +30,8 @@ impl Archive {
         }
     }
 
-    /// Adds sequences of tables that are gone, if nobody else needs them. Whether there were any.
+    /// Adds the sequences of removed tables, unless another object needs them. Returns whether any
+    /// were added.
     fn add_sequences(&self, gone: &mut BTreeSet<EntryId>) -> bool {
         let others = self
             .entries

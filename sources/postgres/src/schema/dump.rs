@@ -1,4 +1,4 @@
-//! Takes the schema of a database with pg_dump.
+//! Dumps the schema of a database with pg_dump.
 
 use super::dump_exclusions::DumpExclusions;
 use super::process::Program;
@@ -7,35 +7,37 @@ use crate::dsn::{Binding, Dsn, Host, TlsMode};
 use crate::restore::HIDDEN;
 use holdfast_types::{ErrorCode, Fault};
 
-/// Most bytes of an archive: a schema of a million objects is below.
+/// The maximum archive size in bytes. A schema of a million objects fits.
 const MOST_ARCHIVE: usize = 1 << 30;
 
-/// What of a schema is taken, and as of when.
+/// Selects the objects to dump and the snapshot to use.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DumpOptions {
-    /// An exported snapshot; without, the schema is as of now.
+    /// An exported snapshot. `None` dumps the current schema.
     pub snapshot: Option<String>,
-    /// Only these schemas, each in `pg_dump -n` as an exact name; empty means all. Objects of other schemas that they need are not
-    /// taken along.
+    /// The schemas to dump, passed to `pg_dump -n` as exact names. Empty means all. Dependencies in
+    /// other schemas are not included.
     pub schemas: Vec<String>,
-    /// Whether texts come as the bytes that they are: those of a database without an encoding may be no characters.
+    /// Whether to dump text as raw bytes. Text in a database without an encoding may not be valid
+    /// characters.
     pub as_bytes: bool,
-    /// What is left out.
+    /// The objects to exclude.
     pub without: DumpExclusions,
-    /// How long a lock on a table may be waited for, in milliseconds.
+    /// The maximum wait for a table lock, in milliseconds.
     pub lock_timeout: Option<u32>,
 }
 
-/// Takes the schema, in pg_dump's custom format. It locks every table against changes of its definition for the duration.
+/// Dumps the schema in pg_dump's custom format. Every table is locked against definition changes
+/// during the dump.
 ///
 /// # Errors
-/// What pg_dump says: a table that the role may not read, a lock that was not had in time, a snapshot that is gone.
+/// Any pg_dump error, such as an unreadable table, a lock timeout or an expired snapshot.
 pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<Vec<u8>, Fault> {
     let mut program = Program::new(&tool.path)
         .arg("--schema-only")
         .arg("--format=custom")
         .arg("--compress=0")
-        // Names come in UTF-8 whatever the database's encoding is.
+        // Request names in UTF-8, regardless of the database's encoding.
         .arg(match options.as_bytes {
             true => "--encoding=SQL_ASCII",
             false => "--encoding=UTF8",
@@ -50,12 +52,12 @@ pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<V
         program = program.arg(format!("--lock-wait-timeout={milliseconds}"));
     }
     if options.schemas.is_empty() {
-        // What a restore has under way in the database is not part of it.
+        // Exclude the hidden schemas of restores in progress.
         program = program.arg(format!("--exclude-schema={HIDDEN}*"));
     }
     program = options.without.tell(program, tool.major);
     for schema in &options.schemas {
-        // Quoted, it is a name and no pattern.
+        // Quoting makes it an exact name instead of a pattern.
         let exact = crate::identifier::quote(schema);
         program = program.arg(format!("--schema={exact}"));
     }
@@ -65,16 +67,17 @@ pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<V
         .map_err(|fault| fault.context("cannot take the schema"))
 }
 
-/// Sees that pg_dump reaches the server. It comes there by libpq, which reads files of certificates by rules of its own, and through poolers that know what
-/// they let pass.
+/// Checks that pg_dump can connect to the server. It uses libpq, which has its own rules for
+/// certificate files, and poolers may treat its connection differently.
 ///
 /// # Errors
-/// `FailedPrecondition` with what pg_dump says if it cannot connect.
+/// `FailedPrecondition` with pg_dump's message if it cannot connect.
 pub async fn try_connection(tool: &DumpTool, dsn: &Dsn) -> Result<(), Fault> {
     let program = Program::new(&tool.path)
         .arg("--schema-only")
         .arg("--no-password")
-        // There is no such schema: "no matching schemas were found" is what it says if all is well, before it reads any other.
+        // This schema does not exist. If the connection works, pg_dump reports "no matching schemas
+        // were found" before it reads any other schema.
         .arg(format!("--schema=\"{HIDDEN}\""))
         .envs(environment(dsn)?);
     match program.output(MOST_ARCHIVE).await {
@@ -85,9 +88,11 @@ pub async fn try_connection(tool: &DumpTool, dsn: &Dsn) -> Result<(), Fault> {
     }
 }
 
-/// How libpq reaches the server: all by environment, so that no name is taken for a connection string and no password can be seen.
+/// Returns libpq's connection parameters as environment variables. This way no name is mistaken for
+/// a connection string, and no password is visible.
 ///
-/// `PGOPTIONS` are those of the address alone: poolers refuse them, and pg_dump overrules the limits of role and database by itself.
+/// `PGOPTIONS` contains only the DSN's own options. Poolers reject options, and pg_dump overrides
+/// role and database limits itself.
 fn environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
     let host = match &dsn.host {
         Host::Tcp(host) => host,
@@ -113,7 +118,7 @@ fn environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
             "PGCONNECT_TIMEOUT",
             dsn.connect_timeout.as_secs().to_string(),
         ),
-        // Our own sessions do not speak it either.
+        // Our own sessions do not support GSS encryption either.
         ("PGGSSENCMODE", "disable".to_owned()),
     ];
     if dsn.certificate_name.is_some() {
@@ -149,8 +154,8 @@ fn environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
 /// Where there is no file, nor can be: libpq then goes on without one.
 const NO_FILE: &str = "/dev/null/none";
 
-/// The file with the authorities that libpq is to ask: those that our own sessions ask. Left to itself it looks into the home directory, and `system` is
-/// known to version 16 and later alone.
+/// Returns the CA file for libpq, with the same authorities that our own sessions trust. By default
+/// libpq searches the home directory, and only version 16 and later support `system`.
 fn authorities(dsn: &Dsn) -> Result<Option<String>, Fault> {
     match dsn.root_certificates.as_deref() {
         _ if dsn.tls == TlsMode::Disable => Ok(None),

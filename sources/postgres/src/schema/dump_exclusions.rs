@@ -1,28 +1,29 @@
-//! How pg_dump is told what it leaves out.
+//! Passes exclusions to pg_dump.
 
 use super::process::Program;
 use crate::identifier::{qualified, quote};
 
-/// The first major version of pg_dump that reads what it leaves out from a file.
+/// The first major version of pg_dump that reads exclusions from a file.
 const READS_FILTERS: u32 = 17;
 
-/// The most bytes of names that go into arguments. Linux takes 2 MiB of arguments and environment together.
+/// The maximum bytes of names passed as arguments. Linux allows 2 MiB for arguments and environment
+/// together.
 const MOST_ARGUMENTS: usize = 3 << 19;
 
-/// What an argument takes beside its text: its end, and its address.
+/// The bytes that an argument needs for its terminator and pointer.
 const ARGUMENT_OVERHEAD: usize = 9;
 
-/// What pg_dump leaves out, and does not lock. All names are exact.
+/// The objects that pg_dump neither dumps nor locks. All names are exact.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DumpExclusions {
-    /// Schemas, with all that is in them.
+    /// Schemas, with all their contents.
     pub schemas: Vec<String>,
     /// Tables, views and sequences, each with its schema.
     pub tables: Vec<(String, String)>,
 }
 
 impl DumpExclusions {
-    /// The kind of each object, and its name as a pattern: quoted, it stands for itself.
+    /// Returns each object's kind and its name, quoted so that the pattern matches literally.
     fn patterns(&self) -> impl Iterator<Item = (&'static str, String)> {
         let schemas = self.schemas.iter().map(|name| ("schema", quote(name)));
         let tables = self.tables.iter();
@@ -30,7 +31,7 @@ impl DumpExclusions {
         schemas.chain(tables)
     }
 
-    /// The oldest major version of pg_dump that can be told all of it.
+    /// Returns the oldest major version of pg_dump that can accept all the exclusions.
     #[must_use]
     pub fn oldest_tool(&self) -> u32 {
         let bytes = self.patterns().map(|(kind, pattern)| {
@@ -43,11 +44,12 @@ impl DumpExclusions {
         }
     }
 
-    /// Tells a pg_dump of this major version: by its standard input, which takes any number of names, or by arguments.
+    /// Passes the exclusions to a pg_dump of version `major`, either as arguments or on standard
+    /// input, which has no size limit.
     pub(super) fn tell(&self, mut program: Program, major: u32) -> Program {
         let mut filter = String::new();
         for (kind, pattern) in self.patterns() {
-            // A filter cannot name what has a carriage return in its name.
+            // A filter cannot express a name that contains a carriage return.
             if major >= READS_FILTERS && !pattern.contains('\r') {
                 let pattern = pattern.replace('\\', "\\\\").replace('\n', "\\n");
                 filter += &format!("exclude {kind} {pattern}\n");

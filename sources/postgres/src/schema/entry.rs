@@ -3,25 +3,26 @@
 use crate::layout::Oid;
 use serde::{Deserialize, Serialize};
 
-/// An archive's own number for an object.
+/// The id of an object within an archive.
 pub type EntryId = i32;
 
-/// Catalogs by their object ids, which never change.
+/// The OID of `pg_class`. System catalog OIDs never change.
 pub(crate) const PG_CLASS: Oid = Oid(1259);
 
-/// What an entry makes, as far as a restore treats it in its own way.
+/// The kinds of entry that a restore treats differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     /// Settings of the session that runs the definitions (encoding, search path).
     Session,
-    /// The database itself, its settings, comment and rights: made by us, under another name.
+    /// The database itself, with its settings, comment and privileges. The restore creates it under
+    /// another name.
     Database,
     /// A schema.
     Schema,
     /// An extension.
     Extension,
-    /// A table, also a partitioned one.
+    /// A plain or partitioned table.
     Table,
     /// A foreign table.
     ForeignTable,
@@ -29,7 +30,7 @@ pub enum Kind {
     Sequence,
     /// A view.
     View,
-    /// A materialized view, not filled.
+    /// An unpopulated materialised view.
     MaterializedView,
     /// A type or domain.
     Type,
@@ -41,23 +42,23 @@ pub enum Kind {
     Constraint,
     /// A foreign key.
     ForeignKey,
-    /// A publication, or what belongs to it.
+    /// A publication or one of its members.
     Publication,
     /// A subscription.
     Subscription,
-    /// A trigger on events of the whole database.
+    /// An event trigger.
     EventTrigger,
-    /// Rights.
+    /// Privileges.
     Rights,
     /// A comment or a security label.
     Remark,
-    /// Rows: in no archive of a schema.
+    /// Data, which a schema archive never contains.
     Rows,
-    /// Anything else: run in the archive's order.
+    /// Any other object. These run in archive order.
     Other,
 }
 
-/// Where an entry stands relative to the rows.
+/// The position of an entry relative to the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Section {
@@ -74,33 +75,34 @@ pub enum Section {
 /// One object of a schema archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The archive's number for it.
+    /// The entry's id within the archive.
     pub id: EntryId,
-    /// The system catalog that it was found in; zero for what has no row of its own.
+    /// The system catalog that contains the object, or zero if it has no row of its own.
     pub catalog: Oid,
-    /// Its row there.
+    /// The OID of its row in that catalog.
     pub oid: Oid,
-    /// Its name; for constraints, triggers and the like the table's name, a space and its own.
+    /// The name. For constraints, triggers and the like, it is prefixed with the table's name and a
+    /// space.
     pub name: String,
-    /// What it is, in pg_dump's words: `TABLE`, `FK CONSTRAINT`.
+    /// pg_dump's object type, such as `TABLE` or `FK CONSTRAINT`.
     pub label: String,
-    /// Where it stands relative to the rows.
+    /// Its position relative to the data.
     pub section: Section,
-    /// The statements that make it.
+    /// The statements that create it.
     pub definition: String,
-    /// The statement that drops it; empty where that goes with another object.
+    /// The statement that drops it. Empty if it is dropped with another object.
     pub drop: String,
     /// Its schema.
     pub schema: Option<String>,
-    /// The tablespace that it does not share with its database. `Some("")` is the database's own.
+    /// Its tablespace, if different from the database's. `Some("")` means the database's default.
     pub tablespace: Option<String>,
     /// The access method of a table.
     pub access_method: Option<String>,
-    /// The kind of a relation, where the archive says it.
+    /// The kind of a relation, if the archive records it.
     pub relation_kind: Option<char>,
     /// Its owner.
     pub owner: Option<String>,
-    /// What must exist before it.
+    /// The entries that it depends on.
     pub needs: Vec<EntryId>,
 }
 
@@ -110,7 +112,7 @@ impl Entry {
         matches!(self.kind(), Kind::Table | Kind::ForeignTable)
     }
 
-    /// What it makes.
+    /// Returns the kind of object that the entry creates.
     #[must_use]
     pub fn kind(&self) -> Kind {
         match self.label.as_str() {
@@ -147,7 +149,8 @@ impl Entry {
         }
     }
 
-    /// Rights, comments and labels of the database itself are not part of its contents.
+    /// Returns `Kind::Database` for the privileges, comments and labels of the database itself,
+    /// which are not part of its contents.
     fn of_database(&self, otherwise: Kind) -> Kind {
         if self.name.starts_with("DATABASE ") {
             Kind::Database
@@ -156,13 +159,13 @@ impl Entry {
         }
     }
 
-    /// Whether it is the relation with this object id.
+    /// Returns whether the entry is the relation with this OID.
     #[must_use]
     pub fn is_relation(&self, oid: Oid) -> bool {
         self.catalog == PG_CLASS && self.oid == oid
     }
 
-    /// The name of a constraint, trigger and the like without its table's.
+    /// Returns the name of a constraint, trigger or the like without the table prefix.
     #[must_use]
     pub fn own_name(&self, table: &str) -> &str {
         self.name
@@ -171,7 +174,7 @@ impl Entry {
             .unwrap_or(&self.name)
     }
 
-    /// What it is and its name, for messages: `foreign key public.orders orders_customer_fkey`.
+    /// Returns the kind and name for messages: `foreign key public.orders orders_customer_fkey`.
     #[must_use]
     pub fn display_name(&self) -> String {
         let label = match self.label.as_str() {
@@ -188,7 +191,7 @@ impl Entry {
     }
 }
 
-/// A name with whatever could forge a line of output escaped, but with its quotes as `pg_dump` wrote them.
+/// Escapes characters that could forge a line of output, but keeps quotes as `pg_dump` wrote them.
 fn readable(name: &str) -> String {
     let mut readable = String::with_capacity(name.len());
     for character in name.chars() {

@@ -1,4 +1,5 @@
-//! Under which search path an object is made, so that it means what it meant.
+//! Chooses the search path for creating an object, so that its names resolve as they did at the
+//! source.
 
 use super::archive::Archive;
 use super::entry::{Entry, EntryId, Kind};
@@ -7,22 +8,22 @@ use crate::globals::DatabaseFacts;
 use crate::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What PostgreSQL writes without naming the operator.
+/// Constructs that PostgreSQL prints without naming their operator.
 const UNNAMED: [&str; 5] = ["DISTINCT FROM", "NULLIF(", "CASE ", "USING (", "ROW("];
 
-/// The search paths under which an object may be made, and how to see that it is the same.
+/// The candidate search paths for creating an object, and the data for verifying the result.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Lookup {
-    /// The likeliest one; `None` is the session's.
+    /// The most likely path. `None` means the session's.
     pub(crate) first: Option<String>,
-    /// Those that are tried after it.
+    /// The fallback paths.
     pub(crate) others: Vec<String>,
-    /// What the object must use, where that is known.
+    /// The dependencies that the object must have, if known.
     pub(crate) uses: Option<Uses>,
 }
 
 impl Lookup {
-    /// Of a check that is made again, which used these at least.
+    /// Returns the lookup for recreating a check constraint that depended on at least `uses`.
     pub(crate) fn of_check(path: Option<&String>, uses: BTreeSet<String>) -> Self {
         Self {
             others: vec![String::new()],
@@ -34,7 +35,7 @@ impl Lookup {
         }
     }
 
-    /// Under a search path, or else the session's.
+    /// Returns a lookup that uses `path`, or else the session's search path.
     pub(crate) fn under(path: Option<&String>) -> Self {
         Self {
             first: path.cloned(),
@@ -43,42 +44,43 @@ impl Lookup {
     }
 }
 
-/// What the expressions of an object use.
+/// The dependencies of an object's expressions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Uses {
     all: BTreeSet<String>,
-    /// A table also has what it inherits.
+    /// Whether extra dependencies are allowed. A table also has inherited ones.
     may_have_more: bool,
 }
 
 impl Uses {
-    /// The functions among these, with the types of their arguments.
+    /// Returns the functions among the dependencies, with their argument types.
     pub(crate) fn functions(&self) -> impl Iterator<Item = &str> {
         self.all
             .iter()
             .filter_map(|it| it.strip_prefix("FUNCTION "))
     }
 
-    /// Whether an object that uses these is the same.
+    /// Returns whether an object with the dependencies `made` matches the original.
     pub(crate) fn is_met_by(&self, made: &BTreeSet<String>) -> bool {
         self.all.is_subset(made) && (self.may_have_more || made.is_subset(&self.all))
     }
 }
 
-/// How names are looked for in a whole schema.
+/// Name resolution data for a whole schema.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Lookups {
     /// The search path of the application.
     application: String,
-    /// What a backup says of each object; `None` if it was made before backups did.
+    /// The backup's record for each object. `None` for backups that predate these records.
     objects: Option<BTreeMap<EntryId, ExpressionUses>>,
-    /// The search paths under which functions of relations and types run, also those of their indexes.
+    /// The search paths for running the functions of relations and types, including those of their
+    /// indexes.
     running: BTreeMap<EntryId, String>,
-    /// Whether a text without an operator's name may mean one that is not PostgreSQL's own.
+    /// Whether an unnamed operator could resolve to one that is not built in.
     has_operators: bool,
 }
 
-/// What a backup says of the expressions of an object.
+/// The backup's record of an object's expressions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct ExpressionUses {
     uses: BTreeSet<String>,
@@ -87,7 +89,8 @@ struct ExpressionUses {
     running: String,
 }
 
-/// The search path of a session of the application, and after it the schemas of extensions: functions of one may need another.
+/// Returns the application's search path followed by the extension schemas, because one extension's
+/// functions may need another extension.
 #[must_use]
 pub(crate) fn application_path(facts: &DatabaseFacts) -> String {
     let extensions: BTreeSet<&str> = facts
@@ -99,7 +102,7 @@ pub(crate) fn application_path(facts: &DatabaseFacts) -> String {
 }
 
 impl Lookups {
-    /// Of a schema, with what the backup says of its expressions.
+    /// Builds the lookups from an archive and the backup's record of its expressions.
     #[must_use]
     pub fn of(
         archive: &Archive,
@@ -117,22 +120,24 @@ impl Lookups {
         }
     }
 
-    /// Whether expressions use functions or operators other than PostgreSQL's own.
+    /// Returns whether any expression uses a function or operator that is not built in.
     pub(super) fn has_functions(&self) -> bool {
         !self.running.is_empty()
     }
 
-    /// How the names of an entry are found, of which `definition` is a part.
+    /// Returns the lookup for `definition`, which is part of `entry`.
     pub(super) fn lookup(&self, entry: &Entry, definition: &str) -> Lookup {
         let is_unnamed = UNNAMED.iter().any(|words| definition.contains(words));
         let runs = runs_functions(entry);
         let Some(known) = self.objects.as_ref().and_then(|it| it.get(&entry.id)) else {
-            // Without functions of the user's a definition is read as PostgreSQL wrote it. What is checked by queries may meet those of other indexes.
+            // Without user functions, a definition is read as PostgreSQL wrote it. An object that
+            // is validated by queries may still run the functions of other indexes.
             let is_checked = runs && !matches!(entry.kind(), Kind::Index | Kind::Constraint);
             let is_told = self.objects.is_some() || !(runs || self.has_operators && is_unnamed);
             let (first, other) = match is_checked || !is_told {
                 true => (Some(self.application.clone()), String::new()),
-                // Definitions are made in sessions without a search path, and indexes in those of the application.
+                // Definitions run in sessions without a search path. Indexes run with the
+                // application's.
                 false => (runs.then(String::new), self.application.clone()),
             };
             return Lookup {
@@ -159,14 +164,15 @@ impl Lookups {
         }
     }
 
-    /// The search path under which the functions of an entry run; `None` for one that has none of its own.
+    /// Returns the search path for running an entry's functions, or `None` if it has none of its
+    /// own.
     pub(super) fn running_path(&self, entry: &Entry) -> Option<String> {
         let path = self.running.get(&entry.id)?.clone();
         Some(join_paths([path, self.application.clone()], []))
     }
 }
 
-/// Whether making an object runs functions on rows that are there.
+/// Returns whether creating the object runs functions on existing rows.
 fn runs_functions(entry: &Entry) -> bool {
     matches!(
         entry.kind(),
@@ -174,8 +180,8 @@ fn runs_functions(entry: &Entry) -> bool {
     ) || entry.label == "TABLE ATTACH"
 }
 
-/// Finds the entries that expressions are in: their own, or that of the table, view, type or function that they are a part of. And for each such table, view,
-/// type or function, the search path under which all of its functions run.
+/// Assigns each expression to its own entry, or to the table, view, type or function that contains
+/// it. Also returns, for each such container, the search path under which all its functions run.
 fn known(
     archive: &Archive,
     expressions: &[Expression],
@@ -185,7 +191,7 @@ fn known(
         return (known, running);
     }
     let entries = archive.entries.iter().filter(|entry| entry.oid != Oid(0));
-    // A table's comment and rights have its numbers too, and come after it.
+    // A table's comment and privileges share its OIDs, and come after it.
     let mut places: BTreeMap<(Oid, Oid), &Entry> = BTreeMap::new();
     for entry in entries {
         places.entry((entry.catalog, entry.oid)).or_insert(entry);
@@ -207,12 +213,13 @@ fn known(
     (known, running)
 }
 
-/// Catalogs by their object ids, which never change.
+/// System catalog OIDs, which never change.
 const PG_ATTRDEF: Oid = Oid(2604);
 const PG_CONSTRAINT: Oid = Oid(2606);
 const PG_REWRITE: Oid = Oid(2618);
 
-/// Whether an expression without an entry of its own is in the text of its table, view or type.
+/// Returns whether an expression without its own entry is part of the definition of its table, view
+/// or type.
 fn is_part(expression: &Expression, home: &Entry) -> bool {
     match expression.catalog {
         PG_ATTRDEF | PG_CONSTRAINT => true,

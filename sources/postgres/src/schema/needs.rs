@@ -1,4 +1,4 @@
-//! What some tables of a schema need for themselves, apart from what is only there for their foreign keys.
+//! Separates the dependencies of selected tables from objects that only their foreign keys need.
 
 use super::archive::Archive;
 use super::entry::{Entry, EntryId, Kind};
@@ -6,7 +6,7 @@ use crate::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Archive {
-    /// Leaves entries out, and the comments and rights on them.
+    /// Removes entries, along with their comments and privileges.
     pub(crate) fn remove(&mut self, ids: &BTreeSet<EntryId>) {
         self.entries.retain(|entry| {
             let is_on_one = matches!(entry.kind(), Kind::Remark | Kind::Rights)
@@ -15,7 +15,8 @@ impl Archive {
         });
     }
 
-    /// Tables and sequences, with all that these need: rows go into them. A partition belongs to its table, unless it is a foreign one.
+    /// Returns the entries that loading rows requires: tables, sequences and their dependencies.
+    /// Partition attachments are included, except for foreign partitions.
     pub(crate) fn vital(&self) -> BTreeSet<EntryId> {
         let by_id = self.by_id();
         let is_foreign = |id: &EntryId| {
@@ -38,7 +39,7 @@ impl Archive {
         vital
     }
 
-    /// Sequences that belong to tables which are not chosen, each with its table.
+    /// Returns the sequences owned by tables that are not chosen, each with its table.
     pub(crate) fn foreign_owners(&self, chosen: &BTreeSet<Oid>) -> BTreeMap<EntryId, &Entry> {
         let by_id = self.by_id();
         let sequences = self.entries.iter();
@@ -52,8 +53,9 @@ impl Archive {
         owners.collect()
     }
 
-    /// Of the archive of some tables ([`Self::subset`]): they, what belongs to them, and what those need, without the tables that
-    /// foreign keys point to, or that sequences belong to, and what is there for these.
+    /// Returns the chosen tables, their own objects and the dependencies of both, from a
+    /// [`Self::subset`] archive. Omits tables that are present only as foreign key targets or
+    /// sequence owners, and objects that only those need.
     pub(crate) fn own(&self, chosen: &BTreeSet<Oid>) -> BTreeSet<EntryId> {
         let by_id = self.by_id();
         let is_other = |entry: &Entry| entry.is_table() && !chosen.contains(&entry.oid);
@@ -74,7 +76,7 @@ impl Archive {
                 open.extend(entry.needs.iter().copied());
             }
         }
-        // These are never needed, but speak of what is.
+        // Nothing depends on these entries, but they describe objects that are included.
         for entry in &self.entries {
             let speaks = matches!(entry.kind(), Kind::Remark | Kind::Rights)
                 || entry.label == "SEQUENCE OWNED BY";

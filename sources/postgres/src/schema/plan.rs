@@ -1,6 +1,7 @@
-//! Cuts a schema archive into the phases of a restore.
+//! Splits a schema archive into the phases of a restore.
 //!
-//! The order inside each phase is the archive's, which pg_dump made from the dependencies in `pg_depend`.
+//! Each phase keeps the archive's order, which pg_dump derived from the dependencies in
+//! `pg_depend`.
 
 use super::archive::Archive;
 use super::entry::{Entry, EntryId, Kind, Section};
@@ -10,31 +11,33 @@ use super::text;
 use crate::identifier::{literal, qualified, quote};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Publications whose names begin like this are our own: they are not restored.
+/// The name prefix of our own publications, which are not restored.
 pub(crate) const OWN_PUBLICATIONS: &str = "holdfast_";
 
-/// The longest statement that is shown to whoever has to run it, in bytes: longer ones would be cut.
+/// The maximum length of a statement shown for manual repair, in bytes. Longer ones would be
+/// truncated.
 const LONGEST_MEND: usize = 320;
 
-/// What to do about an object whose definition is too long to be shown, or may hold a password.
+/// The hint for an object whose definition is too long to show or may contain a password.
 const SEE_BACKUP: &str = "make it with its definition, which SHOW BACKUP SCHEMAS shows";
 
-/// What of an archive is restored, and how.
+/// Selects which parts of an archive are restored, and how.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanOptions {
-    /// Whether rights are granted as they were.
+    /// Whether to restore privileges.
     pub rights: bool,
-    /// Whether objects get their owners; otherwise everything belongs to the role that restores.
+    /// Whether to restore owners. Otherwise the restoring role owns everything.
     pub owners: bool,
-    /// Whether a database whose owner does not exist belongs to the role that restores; otherwise that is an error.
+    /// Whether the restoring role takes over a database whose owner does not exist. Otherwise that
+    /// is an error.
     pub skip_missing_roles: bool,
-    /// The tablespaces that the target has; objects of others go to the default one.
+    /// The target's tablespaces. Objects in other tablespaces go to the default one.
     pub tablespaces: BTreeSet<String>,
-    /// Whether publications are made.
+    /// Whether to create publications.
     pub publications: bool,
-    /// Whether subscriptions are made (disabled, as pg_dump writes them).
+    /// Whether to create subscriptions (disabled, as pg_dump writes them).
     pub subscriptions: bool,
-    /// How names are looked for.
+    /// How names are resolved.
     pub lookups: Lookups,
 }
 
@@ -52,27 +55,29 @@ impl Default for PlanOptions {
     }
 }
 
-/// Statements that run in one transaction, once.
+/// Statements that run exactly once, in one transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Step {
-    /// Its mark: unique in the restore, the same whenever the plan is made again.
+    /// The progress mark. It is unique within the restore and stable across replanning.
     pub mark: String,
-    /// What it makes, for messages and progress.
+    /// The name of the object, for messages and progress.
     pub name: String,
-    /// The statements, each ended by a semicolon.
+    /// The statements, each terminated by a semicolon.
     pub sql: String,
-    /// Under which search path they run.
+    /// The search paths to run them under.
     pub lookup: Lookup,
-    /// Whether rows go into what it makes, or into something that needs it: nothing can be restored without it.
+    /// Whether the object receives rows, or is needed by one that does. The restore cannot continue
+    /// without it.
     pub holds_rows: bool,
-    /// What to run to make it by hand, where that is something else than the statements.
+    /// The SQL for creating the object manually, if it differs from the statements.
     pub mend: Option<String>,
-    /// For what only a superuser can be given: the same without its owner, and how the owner is written down.
+    /// The fallback for objects that can be assigned only to a superuser: create the object, then
+    /// set its owner directly.
     pub ownership: Option<Ownership>,
 }
 
 impl Step {
-    /// What to run to make it by hand, in one line.
+    /// Returns the SQL for creating the object manually, on one line.
     #[must_use]
     pub fn mend(&self) -> String {
         let sql = self.mend.as_deref().unwrap_or(&self.sql);
@@ -87,69 +92,74 @@ impl Step {
     }
 }
 
-/// The owner of an object that PostgreSQL gives only to superusers, though it stays with a role that is none any more.
+/// Restores the owner of an object that PostgreSQL assigns only to superusers. A role keeps such an
+/// object after it stops being a superuser.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ownership {
-    /// Makes the object, which then belongs to the role that restores.
+    /// Creates the object, owned by the restoring role.
     pub make: String,
-    /// Writes the owner down in the catalogs, as the source has it.
+    /// Writes the original owner directly into the system catalogs.
     pub give: String,
 }
 
-/// An index to be built: the long part of a restore after the rows.
+/// An index to build. Indexes are the slowest part of a restore after the rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexStep {
     /// Its statements.
     pub step: Step,
-    /// The table, qualified and quoted, where it is known: larger ones come first.
+    /// The quoted, qualified table name, if known. Larger tables are indexed first.
     pub table: Option<String>,
-    /// Whether the step can run as planned: an index on a partitioned table cannot be made a constraint.
+    /// The remaining steps if this is a split constraint. An index on a partitioned table cannot be
+    /// turned into a constraint.
     pub split: Option<SplitConstraint>,
 }
 
-/// The second half of a unique constraint, and the whole for where halves are not possible.
+/// The second step of a unique constraint, and the unsplit statement as a fallback.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SplitConstraint {
-    /// Makes the constraint from the index.
+    /// Creates the constraint from the index.
     pub attach: Step,
-    /// Index and constraint in one.
+    /// Creates the index and the constraint in one statement.
     pub whole: Step,
 }
 
-/// A step after the rows that runs in order; a foreign key has its validation apart.
+/// A step that runs in order after the rows. A foreign key is validated separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrderedStep {
-    /// The object as the archive has it.
+    /// The object as defined in the archive.
     pub step: Step,
-    /// For a foreign key: adding it without validation, and the validation.
+    /// For a foreign key, the separate steps that add and validate it.
     pub validated: Option<ValidatedStep>,
 }
 
 /// A foreign key in two steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValidatedStep {
-    /// The table, qualified and quoted: partitioned ones cannot (before 18).
+    /// The quoted, qualified table name. Before version 18, partitioned tables do not support the
+    /// two steps.
     pub table: String,
-    /// Adds it for new rows.
+    /// Adds the key, enforced only for new rows.
     pub add: Step,
-    /// Checks the rows.
+    /// Validates the existing rows.
     pub validate: Step,
 }
 
-/// A restore of a schema, phase by phase. Rows go between `before` and `indexes`.
+/// The phases of a schema restore. Rows are loaded between `before` and `indexes`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Plan {
     /// Schemas, types, functions, tables without indexes and constraints, views.
     pub before: Vec<Step>,
-    /// Indexes, and the constraints that rest on them. Each can be built beside all others.
+    /// Indexes and the constraints based on them. All can be built in parallel.
     pub indexes: Vec<IndexStep>,
-    /// Everything else after the rows, in order: attached indexes, foreign keys, triggers, rules, policies, publications.
+    /// Everything else after the rows, in order: attached indexes, foreign keys, triggers, rules,
+    /// policies, publications.
     pub after: Vec<OrderedStep>,
-    /// Comments, labels and rights.
+    /// Comments, security labels and privileges.
     pub rights: Vec<Step>,
-    /// Event triggers, and what is said of them: the very last, since they fire at every step.
+    /// Event triggers and their comments. They come last because they would fire at every step.
     pub event_triggers: Vec<Step>,
-    /// The search paths under which functions of tables, domains and materialized views run, by schema and name, where they are not PostgreSQL's own.
+    /// The search paths for running the user-defined functions of tables, domains and materialised
+    /// views, keyed by schema and name.
     pub running_paths: BTreeMap<(String, String), String>,
 }
 
@@ -169,7 +179,8 @@ impl Plan {
             .filter(|entry| !is_kept(entry, options))
             .map(|entry| entry.id)
             .collect();
-        // An index of something that is itself made after the rows (a view that needs a primary key) waits for its turn.
+        // Some objects are created after the rows, such as a view that needs a primary key. Their
+        // indexes must wait for them.
         let mut late = BTreeSet::new();
         let event_triggers: BTreeSet<EntryId> = kept
             .iter()
@@ -189,7 +200,7 @@ impl Plan {
             let step = || step(entry, options, "", &entry.definition);
             match (entry.kind(), entry.section) {
                 (Kind::Session | Kind::Database | Kind::Rows, _) => {}
-                // What they speak of is not there.
+                // The object that they refer to is not restored.
                 (Kind::Rights | Kind::Remark, _)
                     if entry.needs.iter().any(|need| left_out.contains(need)) => {}
                 (Kind::Remark, _)
@@ -230,7 +241,8 @@ impl Plan {
     }
 }
 
-/// What is granted on a schema, ahead of all other rights: an index is built as its table's owner, whose functions may use the schemas of others.
+/// Returns a step that grants a schema's privileges ahead of all others. An index is built as its
+/// table's owner, whose functions may use other roles' schemas.
 fn schema_rights(entry: &Entry, options: &PlanOptions) -> Option<Step> {
     let is_grant = |line: &&str| line.starts_with("GRANT ") && line.ends_with(';');
     let grants: Vec<&str> = entry.definition.lines().filter(is_grant).collect();
@@ -238,7 +250,7 @@ fn schema_rights(entry: &Entry, options: &PlanOptions) -> Option<Step> {
     is_of_schema.then(|| step(entry, options, "/ahead", &grants.join("\n")))
 }
 
-/// Whether the options let an entry be made.
+/// Returns whether the options include an entry.
 pub(crate) fn is_kept(entry: &Entry, options: &PlanOptions) -> bool {
     match entry.kind() {
         Kind::Rights => options.rights,
@@ -297,12 +309,13 @@ fn ordered(entry: &Entry, options: &PlanOptions) -> OrderedStep {
     }
 }
 
-/// What to run to make an entry by hand, in one line.
+/// Returns the SQL for creating an entry manually, on one line.
 pub(crate) fn mend(entry: &Entry, options: &PlanOptions) -> String {
     step(entry, options, "", &entry.definition).mend()
 }
 
-/// The statements of an entry with the settings that pg_restore would have made for it, and its owner.
+/// Builds the step for an entry: the settings that pg_restore would apply, the definition and the
+/// owner.
 fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> Step {
     let mut sql = String::new();
     if let Some(tablespace) = &entry.tablespace {
@@ -319,7 +332,7 @@ fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> S
     }
     sql += definition.trim_end();
     if !sql.ends_with(';') {
-        // A definition may be nothing but a comment, to the end of its line.
+        // A definition may be just a comment, which runs to the end of its line.
         sql += "\n;";
     }
     if let (Some(method), false) = (&entry.access_method, storage_only) {

@@ -1,17 +1,19 @@
-//! The one place that starts a program: PostgreSQL's own pg_dump. The simulator never comes here.
+//! Runs pg_dump. This is the only module that starts a program, and the simulator never uses it.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::process::Stdio;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
-/// Most bytes kept of what a program says about its failure.
+/// The maximum bytes kept of a program's error output.
 const MOST_ERROR_BYTES: usize = 16 * 1024;
 
-/// What of our own environment a program gets. No `PG…` variable of the operator's changes what is dumped.
+/// The environment variables that a program inherits. The operator's `PG…` variables must not
+/// affect the dump.
 const PASSED_ON: [&str; 5] = ["PATH", "HOME", "LD_LIBRARY_PATH", "TMPDIR", "SYSTEMROOT"];
 
-/// A program with its arguments and environment. It is killed when the future that runs it is dropped.
+/// A program with its arguments and environment. It is killed when the future that runs it is
+/// dropped.
 pub(super) struct Program {
     path: String,
     arguments: Vec<String>,
@@ -34,23 +36,23 @@ impl Program {
         self
     }
 
-    /// Variables of its environment: the place for credentials, which everybody can read in arguments.
+    /// Adds environment variables. Pass credentials this way, because any user can read arguments.
     pub(super) fn envs(mut self, environment: Vec<(&'static str, String)>) -> Self {
         self.environment.extend(environment);
         self
     }
 
-    /// What it reads from its standard input.
+    /// Sets the program's standard input.
     pub(super) fn input(mut self, input: String) -> Self {
         self.input = input;
         self
     }
 
-    /// Runs it to its end and gives what it wrote, at most `limit` bytes.
+    /// Runs the program to completion and returns its output, at most `limit` bytes.
     ///
     /// # Errors
-    /// `NotFound` if there is no such program, `Unsupported` beyond the limit, `FailedPrecondition` with what it said if
-    /// it failed, `Unavailable` if it was killed.
+    /// `NotFound` if the program does not exist, `Unsupported` if it exceeds the limit,
+    /// `FailedPrecondition` with its error output if it fails, `Unavailable` if it is killed.
     pub(super) async fn output(self, limit: usize) -> Result<Vec<u8>, Fault> {
         let failed = |error: std::io::Error| {
             let code = match error.kind() {
@@ -85,7 +87,7 @@ impl Program {
         let (stdin, input) = (child.stdin.take(), self.input.as_bytes());
         let telling = async {
             if let Some(mut stdin) = stdin {
-                // A program that ends before it has read all says itself why.
+                // If the program exits before reading all its input, it reports the reason itself.
                 let _ = stdin.write_all(input).await;
             }
         };
@@ -108,7 +110,7 @@ impl Program {
         let said = String::from_utf8_lossy(&said);
         let code = match status.code() {
             Some(_) => ErrorCode::FailedPrecondition,
-            // Somebody killed it, as a system without memory does.
+            // The program was killed, for example by the out-of-memory killer.
             None => ErrorCode::Unavailable,
         };
         Err(Fault::new(
@@ -118,7 +120,8 @@ impl Program {
     }
 }
 
-/// Reads to the end, or one byte beyond the limit. The rest stays in the pipe: the program then fails to write on, and ends.
+/// Reads to the end, or to one byte past the limit. The rest is left unread, so the program's next
+/// write fails and it exits.
 async fn read_up_to(pipe: impl AsyncRead + Unpin, limit: usize) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);

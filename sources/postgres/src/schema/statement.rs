@@ -1,5 +1,6 @@
-//! Takes the few statements of pg_dump apart that a restore runs in another way: unique constraints (index first, then the
-//! constraint on it) and foreign keys (added without looking at rows, then validated). What is not recognised runs as it is.
+//! Splits the few pg_dump statements that a restore runs differently. A unique constraint becomes
+//! an index and a constraint on it. A foreign key is added without checking rows, then validated.
+//! Unrecognised statements run unchanged.
 
 use super::entry::{Entry, Kind};
 use crate::identifier::{literal, quote};
@@ -9,9 +10,10 @@ use crate::identifier::{literal, quote};
 pub(crate) struct UniqueConstraint {
     /// The table, qualified and quoted.
     pub(crate) table: String,
-    /// Makes the index, alongside other indexes of the table.
+    /// Builds the index, in parallel with the table's other indexes.
     pub(crate) index: String,
-    /// Makes the constraint out of the index, at once; then whatever else the definition says (clustering, replica identity).
+    /// Turns the index into the constraint, which is instant. Then runs the rest of the definition
+    /// (clustering, replica identity).
     pub(crate) constraint: String,
 }
 
@@ -20,13 +22,13 @@ pub(crate) struct UniqueConstraint {
 pub(crate) struct TwoStepConstraint {
     /// The table, qualified and quoted.
     pub(crate) table: String,
-    /// Adds the constraint for new rows.
+    /// Adds the constraint, enforced only for new rows.
     pub(crate) add: String,
-    /// Checks the rows that are there.
+    /// Validates the existing rows.
     pub(crate) validate: String,
 }
 
-/// Kinds of entries that belong to whoever owns something else, or to nobody.
+/// The kinds of entry that have no owner, or share the owner of another object.
 const WITHOUT_OWNER: [&str; 28] = [
     "ACCESS METHOD",
     "ACL",
@@ -58,7 +60,7 @@ const WITHOUT_OWNER: [&str; 28] = [
     "USER MAPPING",
 ];
 
-/// The statement that gives an object to its owner; `None` for what has no owner of its own.
+/// Returns the statement that sets an object's owner, or `None` if it has no owner of its own.
 pub(crate) fn owner(entry: &Entry) -> Option<String> {
     let owner = entry.owner.as_deref()?;
     if entry.drop.is_empty() {
@@ -92,7 +94,7 @@ pub(crate) fn owner(entry: &Entry) -> Option<String> {
                 quote(&entry.name)
             )
         }
-        // Their names need argument types, which the statement that drops them spells out.
+        // These names need argument types, which the `DROP` statement includes.
         "AGGREGATE" | "FUNCTION" | "OPERATOR" | "OPERATOR CLASS" | "OPERATOR FAMILY"
         | "PROCEDURE" => entry
             .drop
@@ -105,8 +107,9 @@ pub(crate) fn owner(entry: &Entry) -> Option<String> {
     Some(format!("ALTER {object} OWNER TO {}", quote(owner)))
 }
 
-/// For a kind of object that came with a version of PostgreSQL newer than this program. Whether it has an owner of its own, only the server knows: the
-/// statement passes if there is no such `ALTER`.
+/// Returns the owner statement for a kind of object from a PostgreSQL version newer than this
+/// program. Only the server knows whether the kind has an owner, so the statement does nothing if
+/// the `ALTER` is unsupported.
 fn owner_of_new_kind(entry: &Entry, owner: &str) -> Option<String> {
     let dropped = entry.drop.strip_prefix("DROP ")?;
     let object = dropped.trim_end_matches([';', '\n']);
@@ -118,7 +121,8 @@ fn owner_of_new_kind(entry: &Entry, owner: &str) -> Option<String> {
     Some(format!("DO {}", literal(&body)))
 }
 
-/// The statements that write down an owner who is no superuser, for what `ALTER … OWNER TO` gives only to superusers; `None` for other objects.
+/// Returns statements that write a non-superuser owner directly into the catalogs, for objects that
+/// `ALTER … OWNER TO` assigns only to superusers. Returns `None` for other objects.
 pub(crate) fn write_owner(entry: &Entry) -> Option<String> {
     let (catalog, prefix) = match entry.label.as_str() {
         "EVENT TRIGGER" => ("pg_event_trigger", "evt"),
@@ -140,20 +144,20 @@ pub(crate) fn write_owner(entry: &Entry) -> Option<String> {
     ))
 }
 
-/// A unique index that is made in two steps: built for whatever rows there are, and then called unique.
+/// A unique index created in two steps: built without checking the rows, then marked unique.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UniqueIndex {
     /// The table, qualified and quoted.
     pub(crate) table: String,
     /// The index, qualified and quoted.
     pub(crate) index: String,
-    /// Makes it without `UNIQUE`.
+    /// Creates the index without `UNIQUE`.
     pub(crate) create: String,
     /// The statements that follow.
     pub(crate) rest: String,
 }
 
-/// Takes the statements of a step apart that make a unique index, alone or for a constraint.
+/// Splits a step that creates a unique index, either alone or for a constraint.
 pub(crate) fn unique_index(sql: &str) -> Option<UniqueIndex> {
     let mut settings = String::new();
     let mut body = sql.trim_start();
@@ -189,7 +193,7 @@ pub(crate) fn unique_index(sql: &str) -> Option<UniqueIndex> {
     })
 }
 
-/// Where the first of some statements ends, its semicolon included.
+/// Returns the offset just past the first statement's semicolon.
 fn statement_end(text: &str) -> Option<usize> {
     let mut at = 0;
     while let Some(letter) = text.get(at..)?.chars().next() {
@@ -246,7 +250,8 @@ pub(crate) fn unique_constraint(definition: &str) -> Option<UniqueConstraint> {
     })
 }
 
-/// Splits a foreign key into adding and validating it. `None` for one that is not valid at the source either.
+/// Splits a foreign key into adding and validating it. Returns `None` if it is not valid at the
+/// source either.
 pub(crate) fn foreign_key(definition: &str) -> Option<TwoStepConstraint> {
     let mut scan = Scanner::new(definition);
     let (table, name) = scan.add_constraint()?;
@@ -264,7 +269,7 @@ pub(crate) fn foreign_key(definition: &str) -> Option<TwoStepConstraint> {
     })
 }
 
-/// Reads the beginnings of statements as pg_dump writes them with every identifier quoted.
+/// Parses statement prefixes as pg_dump writes them, with every identifier quoted.
 struct Scanner<'a> {
     rest: &'a str,
 }
@@ -274,7 +279,7 @@ impl<'a> Scanner<'a> {
         Self { rest: text }
     }
 
-    /// `ALTER TABLE [ONLY] table ADD CONSTRAINT name`.
+    /// Parses `ALTER TABLE [ONLY] table ADD CONSTRAINT name`.
     fn add_constraint(&mut self) -> Option<(String, String)> {
         if !self.words("ALTER TABLE") {
             return None;
@@ -304,7 +309,7 @@ impl<'a> Scanner<'a> {
         true
     }
 
-    /// A quoted identifier, with its quotes.
+    /// Parses a quoted identifier, keeping its quotes.
     fn identifier(&mut self) -> Option<&'a str> {
         let text = self.rest.trim_start();
         let end = quoted_end(text, '"')?;
@@ -313,7 +318,7 @@ impl<'a> Scanner<'a> {
         Some(name)
     }
 
-    /// A balanced list in parentheses, with them.
+    /// Parses a balanced parenthesised list, keeping its parentheses.
     fn parentheses(&mut self) -> Option<&'a str> {
         let text = self.rest.trim_start();
         if !text.starts_with('(') {
@@ -340,13 +345,14 @@ impl<'a> Scanner<'a> {
         None
     }
 
-    /// The end of the statement; gives the statements after it.
+    /// Parses the end of the statement and returns the statements after it.
     fn end(&mut self) -> Option<&'a str> {
         self.rest.trim_start().strip_prefix(';').map(str::trim)
     }
 }
 
-/// Where a quoted text that stands at the beginning ends, its quotes included; doubled quotes are part of it.
+/// Returns the length of the quoted text at the start of `text`, including its quotes. Doubled
+/// quotes do not end it.
 fn quoted_end(text: &str, quote: char) -> Option<usize> {
     let mut letters = text.char_indices();
     if letters.next()?.1 != quote {
@@ -365,7 +371,7 @@ fn quoted_end(text: &str, quote: char) -> Option<usize> {
 }
 
 impl Entry {
-    /// The owner that it is given; `None` for what belongs to whoever owns something else, as an index does.
+    /// Returns the owner to assign, or `None` if ownership follows another object, as for an index.
     #[must_use]
     pub fn own_owner(&self) -> Option<&str> {
         owner(self).and(self.owner.as_deref())

@@ -1,4 +1,4 @@
-//! Which objects of a schema some of its tables need.
+//! Selects the schema objects that given tables need.
 
 use super::archive::Archive;
 use super::entry::{Entry, EntryId, Kind, PG_CLASS};
@@ -7,12 +7,15 @@ use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Archive {
-    /// The archive of some relations alone: they, what belongs to them (columns' sequences, constraints, indexes, triggers, policies,
-    /// comments, rights), and everything that those need: types, functions, the tables that foreign keys point to. No views of
-    /// them, no publications.
+    /// Returns an archive of only the given relations, their own objects and all dependencies.
+    ///
+    /// Own objects are column sequences, constraints, indexes, triggers, policies, comments and
+    /// privileges. Dependencies include types, functions and foreign key targets. Views on the
+    /// relations and publications are omitted.
     ///
     /// # Errors
-    /// `NotFound` if a relation is not in the archive; `FailedPrecondition` for a table that inherits from one that is not chosen.
+    /// `NotFound` if a relation is not in the archive. `FailedPrecondition` if a table inherits
+    /// from one that is not chosen.
     pub fn subset(&self, relations: &BTreeSet<Oid>) -> Result<Self, Fault> {
         let by_id = self.by_id();
         let tables = self.entries.iter();
@@ -30,7 +33,7 @@ impl Archive {
         }
         let mut kept = BTreeSet::new();
         let mut open: Vec<EntryId> = chosen.iter().copied().collect();
-        // Comments and rights belong to what belongs to a table, so this goes on until nothing is added.
+        // A table's own objects have comments and privileges too, so repeat until nothing is added.
         loop {
             while let Some(id) = open.pop() {
                 if kept.insert(id)
@@ -60,7 +63,8 @@ impl Archive {
         })
     }
 
-    /// A table whose parent is not chosen would show its rows in the parent before they are published.
+    /// Rejects a table whose parent is not chosen. Its rows would be visible through the parent
+    /// before they are published.
     fn refuse_heirs(
         &self,
         chosen: &BTreeSet<EntryId>,
@@ -91,7 +95,7 @@ impl Archive {
     }
 }
 
-/// Whether an entry goes along with the chosen tables.
+/// Returns whether an entry belongs to the chosen tables.
 fn belongs(
     entry: &Entry,
     chosen: &BTreeSet<EntryId>,
@@ -101,9 +105,10 @@ fn belongs(
     let on_chosen = entry.needs.iter().any(|need| chosen.contains(need));
     match (entry.kind(), entry.label.as_str()) {
         (Kind::View | Kind::MaterializedView | Kind::Publication | Kind::Table, _) => false,
-        // A sequence that a column's default uses, and that belongs to a column.
+        // A sequence that a column default uses and that a column owns.
         (_, "SEQUENCE OWNED BY") => entry.needs.iter().any(|need| kept.contains(need)),
-        // A partition goes to its parent if both are restored, or if both are only there for a foreign key: never to one that lives.
+        // Attach a partition if it and its parent are both restored, or both present only for a
+        // foreign key. Never attach it to a live table.
         (_, "TABLE ATTACH" | "INDEX ATTACH") => {
             let tables: Vec<&EntryId> = entry
                 .needs
@@ -121,7 +126,7 @@ fn belongs(
                     .iter()
                     .all(|need| kept.contains(need) && is_of_table(need, chosen, by_id))
         }
-        // A rule on a view or a function that mentions a table is not the table's.
+        // A view's rule or a function that mentions a table does not belong to the table.
         (Kind::Function | Kind::Type, _) => false,
         (_, "RULE" | "TRIGGER" | "POLICY" | "ROW SECURITY") => {
             on_chosen && own_table(entry, chosen, by_id)
@@ -131,7 +136,7 @@ fn belongs(
     }
 }
 
-/// Whether the entry with this number is a chosen table, or stands on one.
+/// Returns whether the entry is a chosen table or depends directly on one.
 fn is_of_table(
     id: &EntryId,
     chosen: &BTreeSet<EntryId>,
@@ -143,7 +148,8 @@ fn is_of_table(
             .is_some_and(|entry| entry.needs.iter().any(|need| chosen.contains(need)))
 }
 
-/// Whether the table that a constraint, trigger or rule is on (the first word of its name) is chosen.
+/// Returns whether the table of a constraint, trigger or rule (the first word of its name) is
+/// chosen.
 fn own_table(entry: &Entry, chosen: &BTreeSet<EntryId>, by_id: &BTreeMap<EntryId, &Entry>) -> bool {
     entry.needs.iter().any(|need| {
         chosen.contains(need)

@@ -1,14 +1,15 @@
-//! Definitions of databases without an encoding, whose texts can hold any bytes.
+//! Represents definitions from databases without an encoding, whose text can contain any bytes.
 //!
-//! In a string each byte that is no part of a character is one of the last characters of Unicode's last plane, which is for private use.
-//! Statements with such bytes are sent in hexadecimal digits, for a statement of ours is UTF-8.
+//! In a string, each invalid byte maps to one of the last characters of Unicode's last plane, which
+//! is for private use. Statements with such bytes are sent hex-encoded, because our statements must
+//! be UTF-8.
 
 use std::borrow::Cow;
 
-/// The character of byte 0; only bytes from 128 on have one.
+/// The code point for byte 0. Only bytes from 128 up are mapped.
 const FIRST: u32 = 0x10_FF00;
 
-/// The first byte in UTF-8 of all characters of that plane.
+/// The first UTF-8 byte of every character in that plane.
 const LEAD: u8 = 0xF4;
 
 fn as_character(byte: u8) -> char {
@@ -20,7 +21,7 @@ fn as_byte(character: char) -> Option<u8> {
     u8::try_from(byte).ok().filter(|byte| *byte >= 0x80)
 }
 
-/// Reads a text of whatever bytes.
+/// Decodes arbitrary bytes without loss.
 pub(crate) fn read(bytes: &[u8]) -> String {
     if !bytes.contains(&LEAD)
         && let Ok(text) = std::str::from_utf8(bytes)
@@ -44,12 +45,12 @@ pub(crate) fn read(bytes: &[u8]) -> String {
     text
 }
 
-/// Whether some of it is bytes that are no characters.
+/// Returns whether the text contains mapped invalid bytes.
 pub(crate) fn has_bytes(text: &str) -> bool {
     text.chars().any(|character| as_byte(character).is_some())
 }
 
-/// Statements as they are sent.
+/// Encodes statements for sending to the server.
 pub(crate) fn as_sent(sql: String) -> String {
     if !has_bytes(&sql) {
         return sql;
@@ -70,7 +71,7 @@ pub(crate) fn as_sent(sql: String) -> String {
     )
 }
 
-/// A text for people, in which the bytes are not to be had.
+/// Returns the text for display, with invalid bytes replaced.
 pub(crate) fn readable(text: &str) -> Cow<'_, str> {
     if !has_bytes(text) {
         return Cow::Borrowed(text);
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The bytes that a statement of ours makes the server run.
+    /// Returns the bytes that the server executes for one of our statements.
     fn sent(text: &str) -> Vec<u8> {
         let sent = as_sent(text.to_owned());
         let Some((_, rest)) = sent.split_once("decode('") else {

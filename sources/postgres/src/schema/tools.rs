@@ -6,7 +6,8 @@ use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Where distributions keep the programs of one major version, as a directory of directories and what follows the name of one.
+/// The directories where distributions install each major version: the parent of the version
+/// directories, and the path within each.
 const VERSIONED: [(&str, &str); 5] = [
     ("/usr/lib/postgresql", "bin"),
     ("/usr/local/lib/postgresql", "bin"),
@@ -15,7 +16,7 @@ const VERSIONED: [(&str, &str); 5] = [
     ("/Library/PostgreSQL", "bin"),
 ];
 
-/// Other directories that may hold them.
+/// Other directories that may contain pg_dump.
 const PLAIN: [&str; 4] = [
     "/usr/bin",
     "/usr/local/bin",
@@ -23,13 +24,13 @@ const PLAIN: [&str; 4] = [
     "/opt/bin",
 ];
 
-/// The Red Hat family's directories: `/usr/pgsql-16/bin`.
+/// The parent of the Red Hat family's directories, such as `/usr/pgsql-16/bin`.
 const RED_HAT: &str = "/usr";
 
 /// How long a program may take to print its version.
 const VERSION_DEADLINE: Duration = Duration::from_secs(10);
 
-/// A pg_dump that fits.
+/// A pg_dump that is compatible with the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DumpTool {
     /// Its path.
@@ -39,12 +40,14 @@ pub struct DumpTool {
 }
 
 impl DumpTool {
-    /// Looks in `preferred` (a directory from the settings, if any), where distributions keep them, and in the directories of `PATH`, and takes the first one
-    /// of the server's own major version, or else the next newer. `PATH` comes last: what Debian has there is a script that starts the right one, and takes
-    /// longer for that than a small dump.
+    /// Returns the first pg_dump of the server's major version, or else of the next newer one.
+    ///
+    /// Searches `preferred` (an optional directory from the settings), the distributions'
+    /// directories, and then `PATH`. `PATH` comes last because Debian puts a wrapper script there,
+    /// which takes longer to start than a small dump takes to run.
     ///
     /// # Errors
-    /// `Unsupported`, naming what was found and how to install what is missing.
+    /// `Unsupported`, with the versions found and how to install the missing one.
     pub async fn find(
         env: &Env,
         server_major: u32,
@@ -61,7 +64,7 @@ impl DumpTool {
                 continue;
             }
             if let Some(major) = version_of(&path).await {
-                // The first directory wins: what the operator named comes before what was found.
+                // The first directory wins, so the operator's choice takes precedence.
                 found.entry(major).or_insert(path);
                 if major == server_major {
                     break;
@@ -128,7 +131,7 @@ async fn directories(env: &Env, preferred: Option<&str>) -> Vec<String> {
     each_once(list)
 }
 
-/// Without those that come again: each is asked for its version.
+/// Removes duplicates, so that no program is asked for its version twice.
 fn each_once(list: Vec<String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     list.into_iter()
@@ -143,7 +146,8 @@ async fn version_of(path: &str) -> Option<u32> {
     parse_version(&text)
 }
 
-/// `pg_dump (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`, also of a beta: `19beta1`.
+/// Parses the major version from `pg_dump (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`, or from a
+/// beta such as `19beta1`.
 fn parse_version(text: &str) -> Option<u32> {
     let rest = text.trim().strip_prefix("pg_dump (PostgreSQL) ")?;
     let digits = rest
@@ -171,7 +175,8 @@ mod tests {
         let fault = major(&[13, 14], 15).expect_err("too old");
         assert!(fault.message.contains("/14/pg_dump (14)"), "{fault}");
         assert_eq!(fault.code, ErrorCode::Unsupported);
-        // A version that is newer than this program: its archive says whether it can be read.
+        // A version newer than this program is accepted. Its archive format decides whether it can
+        // be read.
         assert_eq!(major(&[14, 31], 30), Ok(31));
         assert!(major(&[], 15).is_err());
     }

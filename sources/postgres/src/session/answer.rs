@@ -1,21 +1,21 @@
-//! What a server says about itself.
+//! Queries a server's properties.
 
 use holdfast_types::{ErrorCode, Fault};
 
 use super::Session;
 
-/// The oldest version that is served: TID range scans and `binary` in `pgoutput` begin there.
+/// The oldest supported version. It introduced TID range scans and `binary` in `pgoutput`.
 pub(crate) const OLDEST: u32 = 14;
 
 /// The newest version that the tests run against.
 pub(crate) const NEWEST: u32 = 19;
 
-/// What a server says about itself and a session.
+/// The properties of a server and a session.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ServerInfo {
-    /// `server_version_num`: 150018.
+    /// `server_version_num`, such as 150018.
     pub version: u32,
-    /// `server_encoding` of the database: `UTF8`.
+    /// The database's `server_encoding`, such as `UTF8`.
     pub server_encoding: String,
     /// `client_encoding` of the session.
     pub client_encoding: String,
@@ -23,25 +23,25 @@ pub struct ServerInfo {
     pub database: String,
     /// The role.
     pub user: String,
-    /// The backend's process.
+    /// The backend's process id.
     pub pid: i32,
     /// Whether the server is a standby.
     pub in_recovery: bool,
     /// Whether the role is a superuser.
     pub superuser: bool,
-    /// `block_size`: bytes of a page.
+    /// `block_size`, the page size in bytes.
     pub page_bytes: u64,
 }
 
 impl ServerInfo {
-    /// The major version: 15.
+    /// Returns the major version, such as 15.
     #[must_use]
     pub fn major(&self) -> u32 {
         self.version / 10_000
     }
 }
 
-/// Asks; the first statement of a session.
+/// Queries the server's properties. This is the first statement of a session.
 pub(super) async fn ask(session: &Session) -> Result<ServerInfo, Fault> {
     let row = session
         .query_one(

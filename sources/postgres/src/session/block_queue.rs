@@ -1,12 +1,13 @@
-//! Takes the rows of a `COPY … TO STDOUT` off the stream before tokio-postgres sees them: it makes a message of each row, which costs more than the row. Everything
-//! else passes through, so that logins, errors, cancellation and the end of the statement are tokio-postgres's as ever.
+//! Diverts the rows of a `COPY … TO STDOUT` before tokio-postgres sees them. It would build a
+//! message for each row, which costs more than the row itself. Everything else passes through, so
+//! tokio-postgres still handles logins, errors, cancellation and the end of the statement.
 //!
 //! # Concurrency
-//! The connection's driver fills the queue ([`Splitter`]), the reader of the copy empties it ([`BlockReader`]). A full queue makes the driver wait, and the server
-//! with it.
+//! The connection's driver fills the queue ([`Splitter`]), and the reader of the copy drains it
+//! ([`BlockReader`]). A full queue blocks the driver, and therefore the server.
 //!
 //! # Memory
-//! [`QUEUE`] bytes, a block that fills, and one message, which is one row.
+//! [`QUEUE`] bytes, plus the block being filled, plus one message (one row).
 
 use bytes::{Bytes, BytesMut};
 use postgres_protocol::message::backend::{
@@ -18,31 +19,32 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use tokio::io::ReadBuf;
 
-/// Bytes of rows in a block.
+/// The size of a block of rows, in bytes.
 const BLOCK: usize = 1 << 20;
 
-/// Bytes of rows that wait for the reader: what the server can send while the rows before are packed.
+/// The queue's capacity in bytes. The server can send this much while earlier rows are being
+/// packed.
 const QUEUE: usize = 4 << 20;
 
-/// Bytes that are read at once while rows come, and otherwise.
+/// The read size in bytes while rows arrive. The next constant applies otherwise.
 const READ_ROWS: usize = 128 << 10;
 const READ: usize = 8 << 10;
 
-/// The longest message of rows. PostgreSQL sends a row as one message, of at most 1 GiB.
+/// The maximum size of a row message. PostgreSQL sends each row as one message of at most 1 GiB.
 const MAX_MESSAGE: usize = (1 << 30) + (1 << 16);
 
-/// Bytes of a message's tag and length.
+/// The size of a message's tag and length, in bytes.
 const HEADER: usize = 5;
 
-/// Where rows go.
+/// The destination of incoming rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum RowRoute {
-    /// Through, as messages.
+    /// Pass them through as messages.
     #[default]
     Through,
-    /// Into the queue.
+    /// Add them to the queue.
     Queue,
-    /// Nowhere: their reader is gone.
+    /// Discard them, because their reader is gone.
     Nowhere,
 }
 
@@ -52,15 +54,15 @@ struct QueueState {
     mode: RowRoute,
     queue: VecDeque<Bytes>,
     queued: usize,
-    /// Bytes that came, whatever became of them.
+    /// The total bytes received, whatever their destination.
     received: u64,
     reader: Option<Waker>,
     driver: Option<Waker>,
-    /// Whether the server is outside of a transaction, as it said last.
+    /// Whether the server last reported that no transaction is open.
     is_idle: bool,
 }
 
-/// How the server says that it is ready, and outside of a transaction.
+/// The `ReadyForQuery` status that means no transaction is open.
 const IDLE: &[u8] = b"I";
 
 /// One connection's queue of `COPY` rows, between its driver and their reader.
@@ -72,7 +74,7 @@ impl BlockQueue {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes off the rows of the next `COPY`, from before it is sent until it has ended.
+    /// Diverts the rows of the next `COPY` until it ends. Call this before sending the statement.
     pub(super) fn open(&self) -> BlockReader {
         let mut state = self.lock();
         state.mode = RowRoute::Queue;
@@ -81,12 +83,12 @@ impl BlockQueue {
         BlockReader(self.clone())
     }
 
-    /// Whether the server was outside of a transaction at the end of the last statement.
+    /// Returns whether no transaction was open at the end of the last statement.
     pub(super) fn is_idle(&self) -> bool {
         self.lock().is_idle
     }
 
-    /// No more rows come.
+    /// Signals that no more rows will arrive.
     fn end(&self) {
         let mut state = self.lock();
         state.mode = RowRoute::Through;
@@ -96,12 +98,12 @@ impl BlockQueue {
     }
 }
 
-/// The rows of one `COPY`, in blocks that are whole messages.
+/// The rows of one `COPY`, in blocks of whole messages.
 #[derive(Debug)]
 pub(super) struct BlockReader(BlockQueue);
 
 impl BlockReader {
-    /// The next block; `None` if there is none, and the stream's own end tells why.
+    /// Polls for the next block. After `None`, the end of the underlying stream gives the outcome.
     pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let mut state = self.0.lock();
         if let Some(block) = state.queue.pop_front() {
@@ -120,7 +122,8 @@ impl BlockReader {
         Poll::Pending
     }
 
-    /// Bytes that the connection received so far: it grows also while a block fills.
+    /// Returns the bytes that the connection has received so far. The count grows even while a
+    /// block is being filled.
     pub(super) fn received(&self) -> u64 {
         self.0.lock().received
     }
@@ -140,23 +143,23 @@ impl Drop for BlockReader {
     }
 }
 
-/// Splits what a server sends into rows and all else.
+/// Separates rows from the server's other messages.
 #[derive(Debug)]
 pub(super) struct Splitter {
     block_queue: BlockQueue,
     input: Box<[u8]>,
     start: usize,
     end: usize,
-    /// Bytes of the present message that are to come, and where they go.
+    /// The remaining bytes of the current message. The next field is their destination.
     left: usize,
     to: RowRoute,
-    /// Whether the present message is the one that ends a statement.
+    /// Whether the current message is `ReadyForQuery`, which ends a statement.
     is_ready: bool,
-    /// Where rows go, as last seen.
+    /// The last observed destination of rows.
     rows_to: RowRoute,
     through: BytesMut,
     block: BytesMut,
-    /// Whether the reader was behind when last asked.
+    /// Whether the queue was full at the last check.
     is_full: bool,
 }
 
@@ -181,7 +184,7 @@ impl Splitter {
         self.block_queue.clone()
     }
 
-    /// Gives what passes through; `false` if there is nothing.
+    /// Copies pass-through bytes into `buffer`. Returns `false` if there are none.
     pub(super) fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
         let length = self.through.len().min(buffer.remaining());
         if length == 0 {
@@ -191,13 +194,13 @@ impl Splitter {
         true
     }
 
-    /// Where the next bytes of the server belong.
+    /// Returns the buffer for the next bytes from the server.
     pub(super) fn room(&mut self) -> &mut [u8] {
         let wanted = match self.block_queue.lock().mode {
             RowRoute::Through => READ,
             RowRoute::Queue | RowRoute::Nowhere => READ_ROWS,
         };
-        // What is left is less than a header: whatever is longer was split.
+        // The remainder is shorter than a header, because anything longer was already split.
         self.input.copy_within(self.start..self.end, 0);
         self.end = self.end.saturating_sub(self.start);
         self.start = 0;
@@ -211,7 +214,8 @@ impl Splitter {
         self.input.get_mut(self.end..).unwrap_or_default()
     }
 
-    /// So many bytes came into [`Splitter::room`]; none is the end of the connection.
+    /// Records that `length` bytes were read into [`Splitter::room`]. Zero means the connection has
+    /// ended.
     pub(super) fn came(&mut self, length: usize) {
         self.end = self.end.saturating_add(length).min(self.input.len());
         match length {
@@ -220,17 +224,17 @@ impl Splitter {
         }
     }
 
-    /// The connection is over.
+    /// Flushes the current block and ends the stream of rows.
     pub(super) fn over(&mut self) {
         self.flush();
         self.block_queue.end();
         self.rows_to = RowRoute::Through;
     }
 
-    /// Splits what came. Pending while the reader of the rows is behind.
+    /// Splits the received bytes. Returns `Pending` while the queue is full.
     ///
     /// # Errors
-    /// `InvalidData` if it is no protocol, or a row is too long.
+    /// `InvalidData` if the bytes violate the protocol, or a row is too long.
     pub(super) fn split(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.rows_to = self.block_queue.lock().mode;
         loop {
@@ -269,7 +273,7 @@ impl Splitter {
         }
     }
 
-    /// Takes rows that are wholly there, and that the block has room for: most are.
+    /// Takes the complete rows that fit into the block. This fast path covers most rows.
     fn take_rows(&mut self) {
         let mut rest = self.input.get(self.start..self.end).unwrap_or_default();
         while let Some((&[COPY_DATA_TAG, ref length @ ..], after)) =
@@ -297,7 +301,8 @@ impl Splitter {
         let body = length.saturating_sub(4);
         self.is_ready = header.tag() == READY_FOR_QUERY_TAG;
         if header.tag() == ERROR_RESPONSE_TAG {
-            // The caller hears of the error before the server says whether a transaction is left.
+            // The caller sees the error before the server reports whether a transaction remains
+            // open.
             self.block_queue.lock().is_idle = false;
         }
         self.to = match header.tag() {
@@ -329,7 +334,7 @@ impl Splitter {
         Ok(())
     }
 
-    /// Whether the reader has room; it wakes the driver when it has again.
+    /// Returns whether the queue has space. If not, the reader wakes the driver when it does.
     fn may_go_on(&mut self, context: &mut Context<'_>) -> bool {
         let mut state = self.block_queue.lock();
         self.is_full = state.queued >= QUEUE && state.mode == RowRoute::Queue;
@@ -339,7 +344,7 @@ impl Splitter {
         !self.is_full
     }
 
-    /// Gives the block to the reader.
+    /// Passes the block to the reader.
     fn flush(&mut self) {
         let block = std::mem::take(&mut self.block).freeze();
         let mut state = self.block_queue.lock();
@@ -356,7 +361,7 @@ impl Splitter {
 }
 
 impl Drop for Splitter {
-    /// A connection that is given up gives no more rows.
+    /// Ends the stream of rows when the connection is dropped.
     fn drop(&mut self) {
         self.block_queue.end();
     }

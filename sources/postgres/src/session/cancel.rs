@@ -1,4 +1,4 @@
-//! Stopping a statement from outside, over a connection of its own.
+//! Cancels a statement over a separate connection.
 
 use holdfast_env::Env;
 use std::fmt;
@@ -9,10 +9,11 @@ use super::error::unreachable;
 use super::transport::open;
 use crate::dsn::Dsn;
 
-/// How long asking for a cancel may take. If it fails, the cut connection ends the statement at the server's next look.
+/// The deadline for a cancel request. If the request fails, the statement ends when the server next
+/// notices the closed connection.
 const CANCEL_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Stops whatever statement its session runs.
+/// Cancels the statement that its session is running.
 #[derive(Clone)]
 pub struct Canceller {
     env: Env,
@@ -25,7 +26,8 @@ impl Canceller {
         Self { env, dsn, token }
     }
 
-    /// Asks the server to stop the statement; no error if none runs. It does not wait for the statement's end.
+    /// Asks the server to cancel the running statement, if any. Does not wait for the statement to
+    /// end.
     pub async fn cancel(&self) {
         let asked = tokio::time::timeout(CANCEL_DEADLINE, self.ask()).await;
         if !matches!(asked, Ok(Ok(()))) {
@@ -35,14 +37,15 @@ impl Canceller {
 
     async fn ask(&self) -> Result<(), holdfast_types::Fault> {
         let (socket, channel) = open(&self.env, &self.dsn).await?.into_parts();
-        // The token repeats what the session announced: an encrypted stream stays one.
+        // The token reuses the session's TLS mode, so an encrypted stream stays encrypted.
         self.token
             .cancel_query_raw(socket, channel)
             .await
             .map_err(|error| unreachable(&self.dsn, error.to_string()))
     }
 
-    /// The same as a task, for `Drop`. Without a runtime (the process ends) there is nothing to do.
+    /// Cancels in a background task, for `Drop`. Does nothing without a runtime, as when the
+    /// process is exiting.
     pub(super) fn cancel_in_background(&self) {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let this = self.clone();

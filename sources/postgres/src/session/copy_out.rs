@@ -1,4 +1,4 @@
-//! The data of a `COPY … TO STDOUT` as it comes.
+//! Streams the data of a `COPY … TO STDOUT`.
 
 use bytes::Bytes;
 use futures::Stream;
@@ -13,20 +13,21 @@ use tokio_postgres::CopyOutStream;
 use super::block_queue::BlockReader;
 use super::{Canceller, StatementGuard, fault};
 
-/// Chunks as the server sends them: for `COPY` of rows, one row a chunk; the header comes with the first, the trailer is the last. Of
-/// [`super::Session::copy_out_blocks`] many rows a chunk.
+/// A stream of chunks as the server sends them. A `COPY` of rows has one row per chunk. The header
+/// comes with the first chunk, and the trailer is the last chunk. With
+/// [`super::Session::copy_out_blocks`], a chunk contains many rows.
 ///
-/// Dropped before its end, it stops the statement. Its session must live as long.
+/// Dropping the stream early cancels the statement. The session must outlive the stream.
 pub struct CopyOut {
     stream: Pin<Box<CopyOutStream>>,
-    /// What has the rows, if it is not the stream.
+    /// The source of the rows, if they bypass the stream.
     block_queue: Option<BlockReader>,
     running: Option<StatementGuard>,
     canceller: Canceller,
-    /// Runs while nothing comes.
+    /// The timer that runs while no data arrives.
     stall: Option<Pin<Box<Sleep>>>,
     stall_deadline: Duration,
-    /// What the connection had received when the stall began.
+    /// The connection's received byte count when the stall began.
     received: u64,
 }
 
@@ -67,7 +68,7 @@ impl Stream for CopyOut {
                 return Poll::Ready(Some(Ok(rows)));
             }
             Some(Poll::Pending) => return self.wait(context),
-            // How it ended is the stream's to tell.
+            // The stream reports how the copy ended.
             Some(Poll::Ready(None)) | None => {}
         }
         let next = match self.stream.as_mut().poll_next(context) {
@@ -85,7 +86,7 @@ impl Stream for CopyOut {
 }
 
 impl CopyOut {
-    /// Nothing came: waits on, until the deadline.
+    /// Waits for more data, until the stall deadline.
     fn wait(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Fault>>> {
         let deadline = self.stall_deadline;
         loop {

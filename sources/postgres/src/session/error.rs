@@ -1,4 +1,5 @@
-//! The server's errors as faults, in its own words. What can be a row's value is left out of them.
+//! Converts server errors to `Fault`s, keeping the server's wording but removing anything that
+//! could be a row value.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::borrow::Cow;
@@ -6,13 +7,13 @@ use tokio_postgres::error::{DbError, SqlState};
 
 use crate::dsn::Dsn;
 
-/// How the driver says that it has no password to answer with; there is no other sign of it.
+/// The driver's message for a missing password. There is no other way to detect that case.
 const NO_PASSWORD: &str = "password missing";
 
-/// What an operator is told then.
+/// The message shown to the operator for a missing password.
 const ASKS_FOR_PASSWORD: &str = "the server asks for a password, and none was given";
 
-/// An error of the server or of the connection, as an operator may see it.
+/// Converts a server or connection error into a form that is safe to show to an operator.
 #[must_use]
 pub fn fault(error: &tokio_postgres::Error) -> Fault {
     match error.as_db_error() {
@@ -39,13 +40,13 @@ pub fn fault(error: &tokio_postgres::Error) -> Fault {
     }
 }
 
-/// Whether a session was refused only because there was no password for it.
+/// Returns whether a login failed only because no password was given.
 #[must_use]
 pub fn is_password_missing(fault: &Fault) -> bool {
     fault.message.ends_with(ASKS_FOR_PASSWORD)
 }
 
-/// A fault from a state and the message that came with it.
+/// Builds a `Fault` from a SQLSTATE and its message.
 pub(crate) fn server_fault(state: &SqlState, message: &str) -> Fault {
     let message = match quotes_values(state) {
         true => without_quoted(message),
@@ -58,14 +59,15 @@ pub(crate) fn server_fault(state: &SqlState, message: &str) -> Fault {
     }
 }
 
-/// The server's code of an error that it reported; `None` for an error of ours or of the connection.
+/// Returns the SQLSTATE of a server error, or `None` for our own errors and connection errors.
 pub(crate) fn sql_state(fault: &Fault) -> Option<&str> {
     let (_, state) = fault.message.strip_suffix(')')?.rsplit_once('(')?;
     let is_state = state.len() == 5 && state.bytes().all(|it| it.is_ascii_alphanumeric());
     is_state.then_some(state)
 }
 
-/// What is in the names of files that belong to the rows of tables, to the transactions that wrote them, and to functions that read them.
+/// Path fragments of the files that hold table rows, the status of the transactions that wrote
+/// them, and the functions that read them.
 const FILES_OF_ROWS: [&str; 5] = [
     "base/",
     "pg_tblspc/",
@@ -74,8 +76,8 @@ const FILES_OF_ROWS: [&str; 5] = [
     "$libdir",
 ];
 
-/// Whether the server says that something cannot be read for a reason of its own, which does not pass by itself: damaged pages and values, a file that is
-/// missing, a right that was taken away, a function that fails.
+/// Returns whether the server reported a permanent error that is specific to the object being read:
+/// damaged pages or values, a missing file, a revoked privilege or a failing function.
 pub(crate) fn is_lasting(fault: &Fault) -> bool {
     let message = &fault.message;
     match sql_state(fault) {
@@ -86,7 +88,8 @@ pub(crate) fn is_lasting(fault: &Fault) -> bool {
         Some(state) => {
             let class = state.get(..2).unwrap_or_default();
             let is_of_object = ["22", "38", "39", "42", "54", "P0", "XX"].contains(&class);
-            // What is not there may have been dropped a moment ago, and statements that are not there are a pooler's.
+            // A missing object may have just been dropped, and missing prepared statements indicate
+            // a pooler.
             let is_others = matches!(fault.code, ErrorCode::NotFound | ErrorCode::Unsupported);
             is_of_object && !is_others && !fault.is_retryable()
         }
@@ -94,13 +97,13 @@ pub(crate) fn is_lasting(fault: &Fault) -> bool {
     }
 }
 
-/// What an error says, without anything that may come from a row.
+/// Returns an error's message, without anything that may come from a row.
 #[must_use]
 pub fn describe(error: &tokio_postgres::Error) -> String {
     use std::error::Error;
     match (error.as_db_error(), error.source()) {
         (Some(db), _) => server_fault(db.code(), db.message()).message,
-        // The sources that are left are those of sockets, TLS, and the protocol.
+        // The remaining error sources are sockets, TLS and the protocol.
         (None, Some(source)) => format!("{error}: {source}"),
         (None, None) => error.to_string(),
     }
@@ -118,12 +121,14 @@ fn code_without_state(error: &tokio_postgres::Error) -> ErrorCode {
     }
 }
 
-/// Whether the messages of a state quote the value that is wrong: those of data exceptions do, but for settings and arguments.
+/// Returns whether messages with this SQLSTATE quote the offending value. Data exceptions do,
+/// except those about settings and arguments.
 fn quotes_values(state: &SqlState) -> bool {
     state.code().starts_with("22") && *state != SqlState::INVALID_PARAMETER_VALUE
 }
 
-/// A message with an ellipsis in the place of what stands in double quotes. A value may have quotes in it, so this goes up to the last one.
+/// Replaces the double-quoted part of a message with an ellipsis. A value may contain quotes, so
+/// the part extends to the last quote.
 fn without_quoted(message: &str) -> Cow<'_, str> {
     let ends = message.find('"').zip(message.rfind('"'));
     let around = ends.and_then(|(first, last)| Some((message.get(..first)?, message.get(last..)?)));
@@ -135,7 +140,8 @@ fn without_quoted(message: &str) -> Cow<'_, str> {
     }
 }
 
-/// The detail of an error, where it speaks of objects: that of a value, a constraint or the user's own code may repeat a row.
+/// Returns an error's detail if it describes objects. The details of errors about values,
+/// constraints or user code may contain row data.
 fn detail(error: &DbError) -> Option<&str> {
     let class = error.code().code().get(..2).unwrap_or_default();
     match class {
@@ -146,14 +152,15 @@ fn detail(error: &DbError) -> Option<&str> {
 
 fn code(state: &SqlState) -> ErrorCode {
     match state.code() {
-        // The server stops, starts, or has no room; a lock or a conflict got in the way; somebody cancelled.
+        // The server is stopping, starting or out of connections, a lock or conflict interfered, or
+        // the statement was cancelled.
         "57P01" | "57P02" | "57P03" | "57P05" | "53300" | "40001" | "40P01" | "55P03" | "57014"
         | "25P03" | "25P04" | "55006" => ErrorCode::Unavailable,
         "53100" => ErrorCode::StorageFull,
         "53200" | "53400" => ErrorCode::ResourceExhausted,
         "3D000" | "3F000" | "42P01" | "42704" | "42883" | "42703" => ErrorCode::NotFound,
         "42P04" | "42P06" | "42P07" | "42710" | "42723" => ErrorCode::AlreadyExists,
-        // Statements that were prepared on another connection: somebody shares them out.
+        // Statements were prepared on another connection, so a pooler is sharing connections.
         "0A000" | "26000" | "42P05" => ErrorCode::Unsupported,
         "XX001" | "XX002" => ErrorCode::Corrupted,
         other if other.starts_with("08") || other.starts_with("58") => ErrorCode::Unavailable,
@@ -178,7 +185,7 @@ fn hint(state: &SqlState) -> Option<&'static str> {
     })
 }
 
-/// The server cannot be reached.
+/// Returns the error for an unreachable server.
 pub(super) fn unreachable(dsn: &Dsn, reason: String) -> Fault {
     Fault::new(
         ErrorCode::Unavailable,

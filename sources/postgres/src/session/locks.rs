@@ -1,14 +1,14 @@
-//! Who keeps a relation locked.
+//! Identifies the holders of locks on a relation.
 
 use holdfast_types::Fault;
 
 use super::Session;
 
-/// How many of those who hold locks are named.
+/// The maximum number of lock holders to report.
 const NAMED: i64 = 3;
 
-/// If `fault` is a lock that was not granted in time: the same with the relations and who has them locked. The session must be outside a
-/// transaction. Holders are looked for after the fact, and may be gone.
+/// If `fault` is a lock timeout, adds the locked relations and their lock holders to it. The
+/// session must not be in a transaction. Holders are looked up afterwards, and may already be gone.
 pub(crate) async fn name_holders(session: &Session, relations: &[u32], fault: Fault) -> Fault {
     if !fault.message.contains("55P03") {
         return fault;
@@ -36,7 +36,7 @@ pub(crate) async fn name_holders(session: &Session, relations: &[u32], fault: Fa
     let holders: Vec<String> = rows
         .iter()
         .filter_map(|row| {
-            // In a session for data a name may not be UTF-8.
+            // In a data session, a name may not be valid UTF-8.
             let relation: String = row.try_get(0).ok()?;
             let who: String = row.try_get(2).ok()?;
             Some(match row.get::<_, Option<i32>>(1) {

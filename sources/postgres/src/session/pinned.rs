@@ -1,23 +1,24 @@
-//! The settings of a session. Roles and databases may have settings of their own that change the bytes the server sends, or end
-//! a long statement; none of them reaches a session of ours.
+//! Pins session settings. Role and database settings can change the server's output or abort a long
+//! statement, so our sessions override them.
 
 use holdfast_types::{ErrorCode, Fault};
 
 use super::{LOCK_TIMEOUT, ServerInfo, Session};
 use crate::identifier::literal;
 
-/// What a session is for.
+/// The purpose of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Catalog queries and commands: text is UTF-8.
+    /// Catalog queries and commands. Text is UTF-8.
     Control,
-    /// Rows and changes: text is in the database's encoding, so that bytes are never converted. Names of catalog rows that are not
-    /// ASCII cannot be read in such a session; write them with [`Session::spelling`].
+    /// Rows and changes. Text stays in the database's encoding, so bytes are never converted. Such
+    /// a session cannot read non-ASCII names from the catalog. Use [`Session::spelling`] to write
+    /// them.
     Data,
 }
 
 impl Purpose {
-    /// The client encoding: the only setting in which purposes differ.
+    /// Returns the client encoding, the only setting that differs between purposes.
     pub(crate) fn encoding(self, server: &ServerInfo) -> &str {
         match self {
             Self::Control => "UTF8",
@@ -26,12 +27,12 @@ impl Purpose {
     }
 }
 
-/// Settings and the value that `current_setting` then shows.
+/// The pinned settings, with their values as `current_setting` shows them.
 const SETTINGS: [(&str, &str); 26] = [
-    // Names are written with their schema, and types come with theirs.
+    // Force schema-qualified names, including those of types.
     ("search_path", ""),
     ("row_security", "off"),
-    // What text forms depend on.
+    // Settings that affect text output.
     ("bytea_output", "hex"),
     ("datestyle", "ISO, YMD"),
     ("extra_float_digits", "3"),
@@ -41,19 +42,20 @@ const SETTINGS: [(&str, &str); 26] = [
     ("lc_monetary", "C"),
     ("quote_all_identifiers", "off"),
     ("standard_conforming_strings", "on"),
-    // What ends or delays a long statement.
+    // Settings that abort or delay a long statement.
     ("statement_timeout", "0"),
     ("idle_in_transaction_session_timeout", "0"),
     ("idle_session_timeout", "0"),
     ("client_min_messages", "error"),
-    // What a statement costs and in which order rows come.
+    // Settings that affect a statement's cost and row order.
     ("synchronize_seqscans", "off"),
     ("max_parallel_workers_per_gather", "0"),
     ("jit", "off"),
     ("enable_tidscan", "on"),
-    // The planner would take the functions of checks apart, whose names need a search path.
+    // Otherwise the planner inlines the functions of check constraints, whose names need a search
+    // path.
     ("constraint_exclusion", "off"),
-    // What a transaction is.
+    // Transaction behaviour.
     ("default_transaction_isolation", "read committed"),
     ("default_transaction_deferrable", "off"),
     ("default_transaction_read_only", "off"),
@@ -62,10 +64,11 @@ const SETTINGS: [(&str, &str); 26] = [
     ("check_function_bodies", "on"),
 ];
 
-/// Settings that not every role may change; they are left where they are right already.
+/// Settings that not every role may change. They are left alone where they are already correct.
 const PRIVILEGED: [&str; 1] = ["session_replication_role"];
 
-/// Pins the settings and sees that they hold in a later transaction: behind a pooler that shares connections they do not.
+/// Pins the settings and checks that they persist into a later transaction. Behind a pooler that
+/// shares connections, they do not.
 pub(super) async fn pin(session: &mut Session, purpose: Purpose) -> Result<(), Fault> {
     let lock_timeout = format!("{}s", LOCK_TIMEOUT.as_secs());
     let encoding = purpose.encoding(&session.info).to_owned();
@@ -87,7 +90,7 @@ pub(super) async fn pin(session: &mut Session, purpose: Purpose) -> Result<(), F
         })
         .collect();
     session.execute(&statements).await?;
-    // Not every platform can watch a connection while a statement runs.
+    // Not every platform can monitor a connection while a statement runs.
     let _ = session
         .execute("SET client_connection_check_interval = '5s'")
         .await;

@@ -1,4 +1,4 @@
-//! TLS by rustls, with libpq's modes.
+//! TLS with rustls, supporting libpq's modes.
 
 mod certificate;
 mod chain;
@@ -66,7 +66,8 @@ pub(super) async fn load(env: &Env, dsn: &Dsn) -> Result<ClientConfig, Fault> {
     .await
 }
 
-/// Whether a setting holds PEM instead of a file name. The output of `openssl -text` may precede it.
+/// Whether a setting holds PEM instead of a file name. The output of `openssl -text` may precede
+/// it.
 fn is_pem_text(place: &str) -> bool {
     place.contains("-----BEGIN ")
 }
@@ -144,7 +145,7 @@ fn configuration(
             ));
         }
     };
-    // PostgreSQL 17 and later insist on it for direct negotiation; older ones do not mind.
+    // PostgreSQL 17 and later require ALPN for direct negotiation. Older versions ignore it.
     config.alpn_protocols = vec![b"postgresql".to_vec()];
     Ok(config)
 }

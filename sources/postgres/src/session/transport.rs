@@ -1,7 +1,7 @@
-//! The stream below a session: a socket from `env.net`, encrypted where that is asked for.
+//! The stream underneath a session: a socket from `env.net`, encrypted if requested.
 //!
-//! TLS is settled here, before tokio-postgres or the replication client sees the stream, so that both have the same. What they need to know of it
-//! is the channel binding.
+//! TLS is negotiated here, so that tokio-postgres and the replication client behave alike. They
+//! need only the channel binding.
 
 use holdfast_env::{Env, LogLimit, Socket};
 use holdfast_types::{ErrorCode, Fault};
@@ -30,32 +30,33 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    /// The stream, and what is known of its protection.
+    /// Returns the stream and its security properties.
     pub(crate) fn into_parts(self) -> (Stream, Channel) {
         (self.stream, self.channel)
     }
 }
 
-/// How a stream is protected.
+/// The security properties of a stream.
 #[derive(Clone)]
 pub(crate) struct Channel {
     /// Whether TLS is in use.
     pub(crate) encrypted: bool,
-    /// The server certificate's digest, where channel binding is defined for it.
+    /// The server certificate's digest, if channel binding is defined for it.
     pub(crate) end_point: Option<Vec<u8>>,
 }
 
 /// Opens a stream.
 ///
 /// # Errors
-/// `Unavailable` if nobody answers; `FailedPrecondition` if TLS is required and not to be had, or the certificate is not trusted.
+/// `Unavailable` if the server does not respond. `FailedPrecondition` if TLS is required but not
+/// offered, or the certificate is not trusted.
 pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<Transport, Fault> {
     let mut socket = connect(env, dsn).await?;
     let host = match &dsn.host {
         Host::Tcp(host) if dsn.tls != TlsMode::Disable => {
             dsn.certificate_name.as_ref().unwrap_or(host)
         }
-        // Nobody listens in on a local socket, and servers do not offer TLS there.
+        // A local socket cannot be eavesdropped on, and servers do not offer TLS there.
         Host::Tcp(_) | Host::Local(_) => return Ok(plain(socket)),
     };
     // pg_dump reads the same files, even if the server offers this session no TLS.
@@ -121,7 +122,8 @@ async fn ask_for_tls(socket: &mut Box<dyn Socket>) -> io::Result<bool> {
     postgres_protocol::message::frontend::ssl_request(&mut request);
     socket.write_all(&request).await?;
     socket.flush().await?;
-    // One byte and not one more: what follows it belongs to TLS. (A man in the middle could otherwise slip in plain text.)
+    // Read exactly one byte, because the rest belongs to TLS. Otherwise a man in the middle could
+    // inject plain text.
     match socket.read_u8().await? {
         b'S' => Ok(true),
         b'N' => Ok(false),
@@ -132,7 +134,7 @@ async fn ask_for_tls(socket: &mut Box<dyn Socket>) -> io::Result<bool> {
     }
 }
 
-/// Tells tokio-postgres that a stream is what it is: nothing is negotiated again.
+/// Configures tokio-postgres for the stream's existing TLS state, so that it negotiates nothing.
 pub(super) fn announce(config: &mut Config, channel: &Channel) {
     match channel.encrypted {
         true => config
@@ -142,7 +144,7 @@ pub(super) fn announce(config: &mut Config, channel: &Channel) {
     };
 }
 
-/// A stream that is encrypted already, or never will be.
+/// A stream that is either already encrypted or never will be.
 pub(crate) struct Stream {
     socket: Box<dyn Socket>,
     splitter: Splitter,
@@ -158,7 +160,7 @@ impl Stream {
         }
     }
 
-    /// What takes rows off it.
+    /// Returns the queue that diverts rows from the stream.
     pub(super) fn block_queue(&self) -> BlockQueue {
         self.splitter.block_queue()
     }

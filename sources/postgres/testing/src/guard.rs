@@ -1,18 +1,18 @@
-//! Ends a server when the process that started it ends, in whatever way.
+//! Stops a server when its parent process exits for any reason.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// Who a server runs as: PostgreSQL refuses to run as root.
+/// The user that a server runs as. PostgreSQL refuses to run as root.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct User {
-    /// The user and group to change to, where this process is root.
+    /// The user and group to switch to, if this process is root.
     ids: Option<(u32, u32)>,
 }
 
 impl User {
-    /// The user `postgres`, or else `nobody`, where this process is root; otherwise whoever runs the tests.
+    /// Returns the current user. If that is root, returns `postgres`, or else `nobody`.
     pub(crate) fn find() -> Self {
         if !rustix::process::getuid().is_root() {
             return Self { ids: None };
@@ -30,7 +30,8 @@ impl User {
         }
     }
 
-    /// A command as this user, in a process group of its own, so that Ctrl-C reaches the tests alone.
+    /// Returns a command that runs as this user in its own process group, so that Ctrl-C reaches
+    /// only the tests.
     pub(crate) fn command(self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command
@@ -43,7 +44,7 @@ impl User {
         command
     }
 
-    /// Gives a file or directory to this user.
+    /// Makes this user the owner of a file or directory.
     pub(crate) fn own(self, path: &Path) {
         if let Some((uid, gid)) = self.ids {
             std::os::unix::fs::chown(path, Some(uid), Some(gid)).expect("chown");
@@ -51,8 +52,8 @@ impl User {
     }
 }
 
-/// A shell that waits for its input to end, which it does when this process is gone, and then ends the server and removes
-/// its directory.
+/// A shell that waits for its input to close, which happens when this process exits. It then stops
+/// the server and removes its directory.
 #[derive(Debug)]
 pub(crate) struct Guard {
     shell: Child,
@@ -86,7 +87,7 @@ impl Guard {
 impl Drop for Guard {
     fn drop(&mut self) {
         drop(self.shell.stdin.take());
-        // The shell ends by itself within seconds.
+        // The shell exits by itself within seconds.
         let _ = self.shell.wait();
     }
 }

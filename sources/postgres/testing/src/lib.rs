@@ -1,10 +1,12 @@
 //! Real PostgreSQL servers for tests.
 //!
-//! A test binary starts one [`Server`] (in a `static`, see [`Server::shared`]) and makes a database for each test. The server runs
-//! as an ordinary user, in a directory of its own, with `fsync` off and `wal_level = logical`; it ends, and its directory goes, when
-//! the test process ends in whatever way. Versions other than Debian's are fetched on demand ([`Version::binaries`]).
+//! A test binary starts one [`Server`] (in a `static`, see [`Server::shared`]) and creates a
+//! database for each test. The server runs as an ordinary user in its own directory, with `fsync`
+//! off and `wal_level = logical`. When the test process exits for any reason, the server stops and
+//! its directory is removed. Versions other than Debian's are fetched on demand
+//! ([`Version::binaries`]).
 //!
-//! A server that cannot be had is a failure that names the command to install it, never a skipped test.
+//! If a server is unavailable, the test fails with the command to install it. It is never skipped.
 
 #![warn(missing_debug_implementations)]
 

@@ -1,19 +1,20 @@
-//! How a server is set up.
+//! Server configuration.
 
 use crate::binaries::Version;
 
-/// How a server is set up. The defaults are those of most tests: Debian's version, trust, `wal_level = logical`, `fsync` off.
+/// A server's configuration. The defaults suit most tests: Debian's version, trust authentication,
+/// `wal_level = logical`, `fsync` off.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Which version.
+    /// The PostgreSQL version.
     pub version: Version,
-    /// Settings beyond the defaults, as in `postgresql.conf`; the last one of a name counts.
+    /// Additional `postgresql.conf` settings. The last value for a name wins.
     pub settings: Vec<(String, String)>,
-    /// Lines of `pg_hba.conf`; `None` trusts everybody.
+    /// The lines of `pg_hba.conf`. `None` trusts every connection.
     pub hba: Option<String>,
-    /// Further arguments of `initdb`, such as `--encoding=LATIN1`.
+    /// Additional arguments for `initdb`, such as `--encoding=LATIN1`.
     pub initdb: Vec<String>,
-    /// Files put into the data directory before the start, by name: certificates and their like.
+    /// Files to write to the data directory before the start, such as certificates, by name.
     pub files: Vec<(String, Vec<u8>)>,
 }
 
@@ -24,7 +25,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The defaults with another version.
+    /// Returns the default options for `version`.
     #[must_use]
     pub fn of(version: Version) -> Self {
         Self {
@@ -50,21 +51,21 @@ impl Options {
         self
     }
 
-    /// Adds an argument of `initdb`.
+    /// Adds an argument for `initdb`.
     #[must_use]
     pub fn initdb(mut self, argument: &str) -> Self {
         self.initdb.push(argument.to_owned());
         self
     }
 
-    /// Adds a file of the data directory, readable by the server alone.
+    /// Adds a file to the data directory, readable only by the server.
     #[must_use]
     pub fn file(mut self, name: &str, content: impl Into<Vec<u8>>) -> Self {
         self.files.push((name.to_owned(), content.into()));
         self
     }
 
-    /// The configuration file.
+    /// Returns the contents of the configuration file.
     pub(crate) fn configuration(&self, port: u16, directory: &str) -> String {
         let defaults = [
             ("listen_addresses", "127.0.0.1".to_owned()),

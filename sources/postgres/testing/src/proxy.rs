@@ -1,14 +1,15 @@
-//! A way to a server that can be cut, and lead elsewhere.
+//! A TCP proxy whose connections can be cut or redirected.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 
-/// Where connections go that nobody answers.
+/// The target port for connections that are never answered.
 const NOWHERE: u16 = 0;
 
-/// Passes connections on to a port of 127.0.0.1 until it is told to cut them. Needs the runtime that it was started in.
+/// Forwards connections to a port on 127.0.0.1, and cuts them on request. It needs the runtime that
+/// started it.
 #[derive(Debug)]
 pub struct Proxy {
     port: u16,
@@ -18,10 +19,10 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts to accept.
+    /// Starts accepting connections.
     ///
     /// # Panics
-    /// Without a free port.
+    /// If there is no free port.
     pub async fn start(to: u16) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
@@ -36,7 +37,7 @@ impl Proxy {
                         std::future::pending::<()>().await;
                     }
                     if let Ok(mut server) = TcpStream::connect(("127.0.0.1", to)).await {
-                        // An end of either side ends it.
+                        // The connection ends when either side closes.
                         let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
                     }
                 });
@@ -53,24 +54,26 @@ impl Proxy {
         }
     }
 
-    /// Where it listens, on 127.0.0.1.
+    /// Returns the listening port on 127.0.0.1.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Leads to another port from now on, and cuts all connections that are open: the name of a server that another one has taken over.
+    /// Redirects to another port and cuts all open connections. This simulates another server
+    /// taking over a host name.
     pub fn lead_to(&self, port: u16) {
         self.to.store(port, Ordering::Relaxed);
         self.cut();
     }
 
-    /// Cuts all connections that are open. New ones are never answered until it is said where they lead: the network is gone.
+    /// Cuts all open connections, and leaves new ones unanswered until a target is set. This
+    /// simulates a network outage.
     pub fn lead_nowhere(&self) {
         self.lead_to(NOWHERE);
     }
 
-    /// Cuts all connections that are open; gives how many. New ones are accepted.
+    /// Cuts all open connections and returns their number. New ones are still accepted.
     pub fn cut(&self) -> usize {
         let mut connections = self
             .connections

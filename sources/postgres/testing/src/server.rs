@@ -16,13 +16,14 @@ mod recovery;
 
 pub use recovery::ColdCopy;
 
-/// How long a server may take to accept connections, on a machine that does other things too.
+/// How long a server may take to accept connections on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a server may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A server of its own, on a free port of 127.0.0.1 and a socket in [`Server::directory`]. It ends with the value, or with the process.
+/// A dedicated server on a free port of 127.0.0.1, with a socket in [`Server::directory`]. It stops
+/// when the value is dropped or the process exits.
 #[derive(Debug)]
 pub struct Server {
     options: Options,
@@ -32,12 +33,12 @@ pub struct Server {
     user: User,
     postmaster: Mutex<Option<Child>>,
     databases: Mutex<u32>,
-    // Dropped last: ends what is left and removes the directory.
+    // Dropped last. It stops any remaining processes and removes the directory.
     _guard: Guard,
 }
 
 impl Server {
-    /// Makes and starts a server.
+    /// Creates and starts a server.
     ///
     /// # Panics
     /// With the server's log, if it does not start.
@@ -50,7 +51,8 @@ impl Server {
         server
     }
 
-    /// As [`Server::start`], much faster, but with the system identifier that all servers of the version have that are started so.
+    /// Like [`Server::start`], but much faster. All servers of one version that are started this
+    /// way share a system identifier.
     ///
     /// # Panics
     /// As [`Server::start`].
@@ -63,10 +65,10 @@ impl Server {
         server
     }
 
-    /// A hot standby of a server of Debian's version, which follows it as long as both live.
+    /// Starts a hot standby of a server of Debian's version. It follows the primary while both run.
     ///
     /// # Panics
-    /// With the tool's or the server's log, if it cannot be made.
+    /// With the tool's or the server's log, if it cannot be created.
     #[must_use]
     pub fn standby_of(primary: &Self) -> Self {
         let standby = Self::place(primary.options.clone());
@@ -89,7 +91,7 @@ impl Server {
         assert!(output.status.success(), "pg_basebackup failed: {error}");
         let file = standby.data().join("postgresql.auto.conf");
         let directory = standby.directory.to_str().expect("a plain path");
-        // The last setting of a name counts.
+        // The last value for a name wins.
         let mut configuration = fs::read_to_string(&file).expect("configuration");
         configuration.push_str(&standby.options.configuration(standby.port, directory));
         fs::write(&file, configuration).expect("configuration");
@@ -97,7 +99,7 @@ impl Server {
         standby
     }
 
-    /// A directory with its guard, and a port; nothing runs.
+    /// Allocates a directory, its guard and a port, without starting anything.
     fn place(options: Options) -> Self {
         let binaries = options.version.binaries();
         let user = User::find();
@@ -121,7 +123,8 @@ impl Server {
         }
     }
 
-    /// The server of this test binary with the default options, started by whoever asks first.
+    /// Returns this test binary's shared server, which has the default options. The first call
+    /// starts it.
     #[must_use]
     pub fn shared() -> &'static Self {
         static SHARED: OnceLock<Server> = OnceLock::new();
@@ -132,7 +135,7 @@ impl Server {
         let data = self.data();
         let mut command = self.user.command(&self.binaries.join("initdb"));
         command.args(["--username=postgres", "--auth=trust", "--no-sync"]);
-        // C.UTF-8 is the one locale that every machine has.
+        // C.UTF-8 is the only locale that every machine has.
         if !self
             .options
             .initdb
@@ -159,7 +162,7 @@ impl Server {
         );
     }
 
-    /// Copies what `initdb` made once for all.
+    /// Copies the cached output of `initdb`.
     fn copy_initialised(&self) {
         assert!(self.options.initdb.is_empty(), "only the usual one is kept");
         let copy = |from: &Path, to: &Path| {
@@ -179,7 +182,7 @@ impl Server {
         }
     }
 
-    /// Writes the files of the data directory that are this server's own.
+    /// Writes the server-specific files in the data directory.
     fn finish_setup(&self) {
         let data = self.data();
         if let Some(hba) = &self.options.hba {
@@ -201,17 +204,17 @@ impl Server {
         fs::write(file, configuration).expect("configuration");
     }
 
-    /// Starts the server on its port, also again after [`Server::stop`] or [`Server::kill`].
+    /// Starts the server on its port, or restarts it after [`Server::stop`] or [`Server::kill`].
     ///
     /// # Panics
-    /// If it is running, or does not start.
+    /// If it is already running, or does not start.
     pub fn launch(&self) {
         if let Err(log) = self.try_launch() {
             panic!("the server does not start: {log}");
         }
     }
 
-    /// Starts the server, or gives its log.
+    /// Starts the server. Returns its log on failure.
     fn try_launch(&self) -> Result<(), String> {
         let mut running = self
             .postmaster
@@ -241,7 +244,8 @@ impl Server {
         Ok(())
     }
 
-    /// Whether `postmaster.pid` is this child's and says that connections are accepted.
+    /// Returns whether `postmaster.pid` belongs to this child and shows that it accepts
+    /// connections.
     fn is_ready(&self, pid: u32) -> bool {
         let status = fs::read_to_string(self.data().join("postmaster.pid")).unwrap_or_default();
         let mut lines = status.lines();
@@ -251,7 +255,7 @@ impl Server {
                 .is_some_and(|line| line.trim() == "ready" || line.trim() == "standby")
     }
 
-    /// Stops the server in an orderly way (`fast`).
+    /// Shuts the server down cleanly (`fast` mode).
     ///
     /// # Panics
     /// If it does not stop.
@@ -259,10 +263,11 @@ impl Server {
         self.end("INT");
     }
 
-    /// Kills the server as a crash would: every process of it at once (`kill -9`), nothing is written down.
+    /// Simulates a crash by killing all the server's processes at once (`kill -9`). Nothing is
+    /// flushed.
     ///
     /// # Panics
-    /// If it does not end.
+    /// If they do not exit.
     pub fn kill(&self) {
         let children = {
             let running = self
@@ -271,17 +276,17 @@ impl Server {
                 .unwrap_or_else(PoisonError::into_inner);
             running.as_ref().map(|child| children_of(child.id()))
         };
-        // The postmaster first: it makes no new ones then.
+        // Kill the postmaster first, so that it starts no new processes.
         self.end("KILL");
         let children = children.unwrap_or_default();
         for pid in &children {
-            // One that has gone by itself is no error.
+            // A process may already have exited.
             let _ = Command::new("kill")
                 .args(["-s", "KILL", pid])
                 .stderr(Stdio::null())
                 .status();
         }
-        // A new server does not start while one of them has the shared memory.
+        // A new server cannot start while any of them holds the shared memory.
         let begun = Instant::now();
         while children.iter().any(|pid| is_alive(pid)) {
             assert!(
@@ -317,7 +322,7 @@ impl Server {
         }
     }
 
-    /// What the server wrote to its log.
+    /// Returns the server's log.
     #[must_use]
     pub fn log(&self) -> String {
         let log = fs::read(self.directory.join("log")).unwrap_or_default();
@@ -330,7 +335,7 @@ impl Server {
         self.port
     }
 
-    /// The directory of the socket, of `data` and of `log`.
+    /// Returns the directory that contains the socket, `data` and `log`.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
@@ -348,25 +353,26 @@ impl Server {
         &self.binaries
     }
 
-    /// How to connect as the superuser over TCP.
+    /// Returns a DSN for the superuser over TCP.
     #[must_use]
     pub fn dsn(&self, database: &str) -> String {
         self.dsn_as("postgres", database)
     }
 
-    /// How to connect as a role over TCP, without a password.
+    /// Returns a DSN for a role over TCP, without a password.
     #[must_use]
     pub fn dsn_as(&self, role: &str, database: &str) -> String {
         format!("postgres://{role}@127.0.0.1:{}/{database}", self.port)
     }
 
-    /// Makes an empty database with a name of its own that starts with `prefix`, and gives its name.
+    /// Creates an empty database with a unique name that starts with `prefix`, and returns the
+    /// name.
     ///
     /// # Panics
-    /// If it cannot be made.
+    /// If it cannot be created.
     #[must_use]
     pub fn create_database(&self, prefix: &str) -> String {
-        // One at a time: the template must not be in use.
+        // Create one at a time, because the template must not be in use.
         let mut count = self
             .databases
             .lock()
@@ -380,8 +386,8 @@ impl Server {
         name
     }
 
-    /// Runs SQL as the superuser through Debian's `psql` and gives what it printed: rows as lines, columns separated by `|`. Several statements run
-    /// one by one, each in a transaction of its own.
+    /// Runs SQL as the superuser through Debian's `psql`. Returns one line per row, with columns
+    /// separated by `|`. Each statement runs in its own transaction.
     ///
     /// # Panics
     /// If a statement fails.
@@ -393,10 +399,10 @@ impl Server {
         }
     }
 
-    /// As [`Server::psql`], but gives the error's text instead of a panic.
+    /// Like [`Server::psql`], but returns the error text instead of panicking.
     ///
     /// # Errors
-    /// What `psql` wrote to its standard error.
+    /// The standard error output of `psql`.
     pub fn try_psql(&self, database: &str, sql: &str) -> Result<String, String> {
         use std::io::Write;
         let psql = Path::new("/usr/lib/postgresql/15/bin/psql");
@@ -422,10 +428,10 @@ impl Server {
             .expect("psql starts: run `apt-get install postgresql-client-15`");
         let mut input = child.stdin.take().expect("its input is a pipe");
         let sql = sql.to_owned();
-        // A thread of its own: the output may fill its pipe before the input is read to the end.
+        // Write from a separate thread, because the output pipe may fill before all input is read.
         let writer = std::thread::spawn(move || input.write_all(sql.as_bytes()));
         let output = child.wait_with_output().expect("psql ends");
-        // An early end of psql breaks the pipe; its status tells.
+        // If psql exits early, the pipe breaks. Its exit status reports the failure.
         let _ = writer.join();
         if output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
@@ -451,7 +457,7 @@ impl Drop for Server {
     }
 }
 
-/// Processes whose parent is this one.
+/// Returns the child processes of `parent`.
 fn children_of(parent: u32) -> Vec<String> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -459,12 +465,12 @@ fn children_of(parent: u32) -> Vec<String> {
     pids.filter(is_child).collect()
 }
 
-/// Whether a process runs: one that has ended, and waits to be noticed, does not.
+/// Returns whether a process is running. A zombie is not.
 fn is_alive(pid: &str) -> bool {
     stat_of(pid).is_some_and(|(state, _)| state != "Z")
 }
 
-/// State and parent of a process. Its name, in parentheses, may hold anything.
+/// Returns the state and parent of a process. Its name, in parentheses, may contain any character.
 fn stat_of(pid: &str) -> Option<(String, u32)> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = stat.rsplit_once(") ")?;
@@ -473,10 +479,11 @@ fn stat_of(pid: &str) -> Option<(String, u32)> {
     Some((state, words.next()?.parse().ok()?))
 }
 
-/// A plain connection of tokio-postgres as the superuser, its driver running as a task: the application beside the backup.
+/// Opens a plain tokio-postgres connection as the superuser, with its driver running as a task.
+/// Tests use it to play the application.
 ///
 /// # Panics
-/// If the server cannot be reached.
+/// If the server is unreachable.
 pub async fn connect(server: &Server, database: &str) -> tokio_postgres::Client {
     let socket = tokio::net::TcpStream::connect(("127.0.0.1", server.port()));
     let socket = socket.await.expect("the server listens");

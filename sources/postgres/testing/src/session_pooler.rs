@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use crate::guard::User;
 use crate::server::Server;
 
-/// How long it may take to listen.
+/// How long PgBouncer may take to start listening.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A PgBouncer that pools sessions, with its defaults: it refuses connections that begin with settings it does not know.
+/// A PgBouncer in session pooling mode with default settings. It rejects connections with unknown
+/// startup parameters.
 #[derive(Debug)]
 pub struct SessionPooler {
     port: u16,
@@ -22,7 +23,7 @@ pub struct SessionPooler {
 }
 
 impl SessionPooler {
-    /// Starts one that lets the superuser in without a password.
+    /// Starts a pooler that admits the superuser without a password.
     ///
     /// # Panics
     /// With its log, if it does not start.
@@ -66,7 +67,7 @@ impl SessionPooler {
         pooler
     }
 
-    /// The connection string of a database, as the superuser.
+    /// Returns the superuser's connection string for a database.
     #[must_use]
     pub fn dsn(&self, database: &str) -> String {
         format!("postgres://postgres@127.0.0.1:{}/{database}", self.port)
@@ -75,7 +76,7 @@ impl SessionPooler {
 
 impl Drop for SessionPooler {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may already have exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,4 +1,4 @@
-//! What stands in for the `pg_dump` of PostgreSQL 19, which no package registry has.
+//! A substitute for the `pg_dump` of PostgreSQL 19, which no package registry has.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -6,8 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use crate::binaries::client_tools_18;
 use crate::server::Server;
 
-/// Puts a `pg_dump` into a directory, which it gives, that says it is of version 19, and dumps the database of another server, of version 18. Its archive is of use
-/// where objects have the same names and numbers on both.
+/// Writes a fake `pg_dump` into `directory` and returns the directory. The program reports version
+/// 19, but dumps a database of `twin`, a version 18 server. Its archive is usable if objects have
+/// the same names and OIDs on both servers.
 ///
 /// # Panics
 /// If the file cannot be written.

@@ -1,4 +1,4 @@
-//! The servers start, stop, crash and start again.
+//! Tests that the servers start, stop, crash and restart.
 
 use holdfast_postgres_testing::{Options, Server, Version, client_tools_18, connect};
 

@@ -1,4 +1,5 @@
-//! The server goes on with its own work: vacuum, replication from elsewhere, log that no backup is about.
+//! Backups while the server does other work: vacuum, incoming replication, and WAL unrelated to the
+//! backup.
 
 use futures::future::Either;
 use holdfast_postgres::member::Limits;
@@ -13,10 +14,10 @@ use crate::support::{Job, limits};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, i FROM generate_series(1, 100) i";
 
-/// How often the hot table's rows are all updated.
+/// How many times every row of the hot table is updated.
 const ROUNDS: u32 = 20;
 
-/// Updates all rows of the hot table again and again, each time with a vacuum; gives how many times its first size it has grown to.
+/// Repeatedly updates and vacuums the hot table. Returns the factor by which it has grown.
 async fn churn(server: &Server, database: &str) -> i64 {
     let client = connect(server, database).await;
     let size = || async {
@@ -41,8 +42,8 @@ async fn churn(server: &Server, database: &str) -> i64 {
     size().await / first
 }
 
-/// While a backup in log mode runs, vacuum removes dead rows of a hot table, however long the backup has been running; a snapshot that is kept
-/// holds it back, by the same measure.
+/// Vacuum removes a hot table's dead rows during a backup in log mode, however long the backup
+/// runs. The same measurement shows that a held snapshot blocks vacuum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn vacuum_gets_through_while_a_backup_runs() {
     let server = Server::shared();
@@ -70,7 +71,7 @@ async fn vacuum_gets_through_while_a_backup_runs() {
     let grown = {
         let read = pin!(job.read_all(&relations, &layer));
         let updates = pin!(churn(server, &database));
-        // The reads, some of them done twice, take longer than the updates.
+        // The reads, some of which run twice, take longer than the updates.
         match futures::future::select(updates, read).await {
             Either::Left((grown, read)) => {
                 read.await;
@@ -79,7 +80,7 @@ async fn vacuum_gets_through_while_a_backup_runs() {
             Either::Right(_) => panic!("the backup was over before the updates were"),
         }
     };
-    // Rows of one range's time are kept.
+    // Dead rows are retained only for the duration of one range.
     assert!(grown < i64::from(ROUNDS) / 2, "{grown} times its size");
     job.settle_all(&backup, &relations, &layer)
         .await
@@ -95,7 +96,8 @@ async fn vacuum_gets_through_while_a_backup_runs() {
     assert!(grown >= i64::from(ROUNDS) - 5, "{grown} times its size");
 }
 
-/// Rows that were replayed from elsewhere are rows. The origin is in the stream, and nothing is left out for it.
+/// Replicated rows are backed up like any others. Their origin appears in the change log, but
+/// filters nothing.
 #[tokio::test]
 async fn rows_of_another_origin_are_rows() {
     let server = Server::shared();
@@ -137,7 +139,7 @@ async fn rows_of_another_origin_are_rows() {
     server.psql(&database, "SELECT pg_replication_origin_drop('elsewhere')");
 }
 
-/// The log that others write, in tables and databases that are in no backup, is let go by the next layer as well.
+/// The next layer also releases WAL written for tables and databases outside the backup.
 #[tokio::test]
 async fn log_of_others_is_let_go() {
     let server: &'static Server = Box::leak(Box::new(Server::start_alike(Default::default())));
@@ -162,7 +164,7 @@ async fn log_of_others_is_let_go() {
         server.psql(&other, write);
         server.psql(&database, write);
         assert!(kept() > 40 << 20, "{} bytes", kept());
-        // A running server does so by itself, every few seconds.
+        // A running server does this by itself every few seconds.
         server.psql(&other, "CHECKPOINT");
         job.run(round == 1)
             .await
@@ -174,7 +176,8 @@ async fn log_of_others_is_let_go() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// What `pg_dump` sees under F, and cannot describe any more because it was dropped after F, is no reason to fail: the finish is repeated.
+/// `pg_dump` cannot describe an object that is visible in the final snapshot but was dropped since.
+/// The backup must retry its finish instead of failing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn objects_that_come_and_go_while_the_schema_is_taken() {
     let server = Server::shared();
@@ -184,7 +187,7 @@ async fn objects_that_come_and_go_while_the_schema_is_taken() {
     job.run(false).await.expect("a full");
     let client = connect(server, &database).await;
     let churn = async {
-        // An hour of a busy server's migrations.
+        // Simulate an hour of migrations on a busy server.
         for number in 0..150 {
             let sql = format!(
                 "CREATE INDEX passing_{number} ON t (v); CREATE VIEW seen_{number} AS SELECT v FROM t; CREATE TYPE kind_{number} AS ENUM ('a');
@@ -209,7 +212,7 @@ async fn objects_that_come_and_go_while_the_schema_is_taken() {
                         job.chain.0.push(layer);
                         break;
                     }
-                    // It was tried under several snapshots; a job tries again.
+                    // Several snapshots were tried. A job would retry.
                     Err(fault) => assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}"),
                 }
             }
@@ -221,7 +224,8 @@ async fn objects_that_come_and_go_while_the_schema_is_taken() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// `pg_dump` locks tables by the names that F shows. One that is renamed after F is no reason to fail either.
+/// `pg_dump` locks tables by their names in the final snapshot. A later rename must not fail the
+/// backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_that_is_renamed_while_the_schema_is_taken() {
     let server = Server::shared();
@@ -231,7 +235,8 @@ async fn a_table_that_is_renamed_while_the_schema_is_taken() {
     let mut job = Job::new(server, &database, 65);
     job.run(false).await.expect("a full");
     let client = connect(server, &database).await;
-    // Whenever F is taken, and whenever pg_dump gets to the locks, there was a new name in between; for less long than the finish is repeated.
+    // Rename often enough to hit every gap between the final snapshot and pg_dump's locks, but stop
+    // before the retries run out.
     let renames = async {
         for number in 0..100 {
             let sql = format!(

@@ -30,8 +30,9 @@ INSERT INTO parted SELECT i, i FROM generate_series(0, 99) i;
 SELECT lo_from_bytea(0, 'a large object');
 ";
 
-/// What is written meanwhile goes into a table without a key too, by a trigger, in the order of each row's changes. That table is copied under F:
-/// it says what the other one is at F.
+/// A trigger journals every write into a table without a key, in the order of each row's changes.
+/// The journal is copied under the final snapshot, so it shows what the other table must contain at
+/// that point.
 const JOURNAL: &str = "
 CREATE SEQUENCE nth;
 CREATE TABLE journal (nth bigint, op text, id int, v int, big text);
@@ -54,7 +55,7 @@ fn fields(row: &[u8], columns: usize) -> Vec<Option<Vec<u8>>> {
     tuple.fields().map(field).collect()
 }
 
-/// Compares table `t` of the chain with what its journal says.
+/// Compares table `t` in the chain with its journal.
 async fn follows_its_journal(job: &Job, database: &str) -> usize {
     let content = job.content().await;
     let mut entries: Vec<_> = content[&format!("{database}.public.journal")]
@@ -102,7 +103,7 @@ async fn load(server: &'static Server, database: String, seed: u64, is_over: Arc
                 id + 5
             ),
         };
-        // Two writers may meet in a deadlock.
+        // Two writers may deadlock.
         let _ = client.batch_execute(&sql).await;
         tokio::time::sleep(std::time::Duration::from_millis(3)).await;
     }
@@ -169,7 +170,7 @@ async fn every_commit_is_in_a_history() {
         server.psql(&database, &format!("BEGIN; UPDATE t SET v = {value} WHERE id = 7; UPDATE t SET id = -id WHERE id IN (8, -8); COMMIT"));
     }
     server.psql(&database, "TRUNCATE other");
-    // A load, as most are: its own transaction says all there is to the table's new file.
+    // A typical bulk load. Its own transaction fully explains the table's new filenode.
     server.psql(&database, "BEGIN; TRUNCATE other; INSERT INTO other (v) VALUES ('loaded'), ('twice'); UPDATE other SET v = 'once' WHERE v = 'twice'; COMMIT");
     job.run(true).await.expect("an incremental with history");
     job.compare(&[&database]).await;
@@ -218,7 +219,7 @@ async fn every_commit_is_in_a_history() {
     commits.sort();
     commits.dedup();
     assert_eq!(commits.len(), 20);
-    // After the eleventh commit v is 10, and 8 is -8.
+    // After the eleventh commit, v is 10 and 8 has become -8.
     let history = fold.finish_history().expect("a history");
     let state = history
         .as_of(Lsn(commits[10].0 + 1), path, 1 << 20)
@@ -254,7 +255,8 @@ async fn whatever_happens_between_layers_and_in_them() {
     server.psql(&database, TABLES);
     let mut job = Job::new(server, &database, 3);
     let change = |sql: &str| server.psql(&database, sql);
-    // In the window of the full, after the plan: rewritten, truncated, renamed, dropped, new.
+    // During the full backup, after planning, tables are rewritten, truncated, renamed, dropped and
+    // created.
     let backup = job.backup(false);
     change("CREATE TABLE gone (id int PRIMARY KEY); INSERT INTO gone VALUES (1)");
     change(
@@ -278,7 +280,8 @@ async fn whatever_happens_between_layers_and_in_them() {
     change(
         "CREATE SCHEMA s; ALTER TABLE moved SET SCHEMA s; ALTER TABLE s.moved RENAME TO moved_on; UPDATE s.moved_on SET v = 0 WHERE id < 5",
     );
-    // Its ranges are read in another form than planned; at the end nothing but the catalog's transactions tells.
+    // Its ranges are read with a different layout than planned. At the end, only the catalog's
+    // transaction IDs reveal this.
     change("ALTER TABLE shaped ADD extra int");
     change("UPDATE t SET v = v + 1 WHERE id % 2 = 0");
     change("VACUUM FULL t");
@@ -292,7 +295,8 @@ async fn whatever_happens_between_layers_and_in_them() {
         .expect("settled");
     job.chain.0.push(layer);
     job.compare(&[&database]).await;
-    // Between: new keys, other types, a keyless table, a table that loses its key and gets it back.
+    // Between the layers: new keys, changed types, a table without a key, and a table that loses
+    // and regains its key.
     change(
         "INSERT INTO fresh VALUES (2, 'b'); ALTER TABLE t ALTER v TYPE bigint; UPDATE t SET v = 5000000000 WHERE id = 1",
     );
@@ -321,12 +325,14 @@ async fn whatever_happens_between_layers_and_in_them() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// A worker dies after it has placed the hold. The plan is made again, by another one, and is younger than the slot: a relation that was rewritten
-/// between the two has its planned file at F, and changes in the stream from before the rewrite, which look like the ones after it. Without the
-/// rule that such a relation is read whole, row 1 is 5 and not 6.
+/// A worker dies after placing the hold, so another worker's plan is newer than the slot. A
+/// relation rewritten between the two has its planned filenode in the final snapshot. But the
+/// change log contains changes from before the rewrite, which look like those after it. Unless such
+/// a relation is copied in full, row 1 is 5 instead of 6.
 #[tokio::test]
 async fn a_plan_that_is_younger_than_its_hold() {
-    // Its own: what is newer than a slot is told by transactions' numbers, which others' slots blur.
+    // Use a dedicated server. Transaction IDs show what is newer than a slot, and other slots make
+    // that imprecise.
     let server: &'static Server = Box::leak(Box::new(Server::start_alike(Options::default())));
     let database = server.create_database("younger");
     server.psql(
@@ -341,7 +347,7 @@ async fn a_plan_that_is_younger_than_its_hold() {
     job.member.begin(&job.backup(false)).await.expect("begun");
     server.psql(&database, "UPDATE t SET v = 5 WHERE id = 1");
     server.psql(&database, "ALTER TABLE t ALTER v TYPE int USING v + 1");
-    // And one that takes a relation out of the publication for a while.
+    // Also take a relation out of the publication for a while.
     server.psql(&database, "CREATE TABLE late (id int PRIMARY KEY)");
     job.run(false).await.expect("a full");
     job.compare(&[&database]).await;

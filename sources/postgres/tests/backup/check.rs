@@ -1,4 +1,4 @@
-//! What a member says of itself before it is backed up.
+//! Tests of a member's preflight check.
 
 use holdfast_postgres::member::{Limits, PostgresMember};
 use holdfast_postgres_testing::Server;
@@ -55,7 +55,7 @@ async fn every_relation_is_named_with_what_is_done_about_it() {
         "SELECT n.nspname || '.' || c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
          WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't' AND n.nspname !~ '^(pg_|information_schema)'",
     );
-    // Odd names are shown with their odd characters escaped.
+    // Special characters in names are shown escaped.
     let is_plain = |name: &&str| {
         name.bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"._".contains(&byte))
@@ -82,7 +82,8 @@ async fn every_relation_is_named_with_what_is_done_about_it() {
 
 #[tokio::test]
 async fn a_missing_pg_dump_blocks() {
-    // Version 18's programs are in the build directory alone, which nobody finds by himself.
+    // The programs of version 18 exist only in the build directory, which is not searched by
+    // default.
     let server = Server::start_alike(holdfast_postgres_testing::Options::of(
         holdfast_postgres_testing::Version::V18,
     ));

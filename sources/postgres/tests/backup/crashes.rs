@@ -1,4 +1,5 @@
-//! A server that is killed, and connections that are cut, in the middle: an error that passes, and the same call again gives the same.
+//! Killing the server or cutting connections during a backup causes a transient error. Retrying the
+//! call gives the same result.
 
 use bytes::Bytes;
 use holdfast_postgres::member::Limits;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use crate::store::SharedLayer;
 use crate::support::{Job, limits};
 
-/// Slow enough to be met in the middle.
+/// Returns limits slow enough for a test to interrupt the work.
 fn slow() -> Limits {
     Limits {
         bytes_per_second: Some(6 << 20),
@@ -18,7 +19,7 @@ fn slow() -> Limits {
     }
 }
 
-/// One relation that is read in parts, and one that is copied whole at the end.
+/// One relation that is read in parts, and one that is copied in full at the end.
 const TABLES: &str = "CREATE TABLE keyed (id int PRIMARY KEY, v text); INSERT INTO keyed SELECT i, repeat(md5(i::text), 10) FROM generate_series(1, 12000) i;
     CREATE TABLE keyless (v text); INSERT INTO keyless SELECT v FROM keyed";
 
@@ -55,7 +56,8 @@ async fn settle(
     Ok(())
 }
 
-/// Does something, and makes trouble after a while: again and again until it met with something or the work is over. Gives what came of both.
+/// Runs `work`, and after a delay injects a fault repeatedly until it hits something or the work
+/// ends. Returns both results.
 async fn amid<T, F: Future<Output = i64>>(
     work: impl Future<Output = T>,
     after: Duration,
@@ -103,7 +105,7 @@ async fn a_server_that_is_killed_in_the_middle() {
     passes(read(&job, &layer, keyed).await, "nobody listens");
     passes(job.member.begin(&backup).await.map(drop), "nobody listens");
     tokio::task::block_in_place(|| server.launch());
-    // Another worker does not know whether it is begun.
+    // Another worker does not know whether the backup has begun.
     let again = job.member.begin(&backup).await.expect("begun");
     assert_eq!(planned(&again).0.len(), 1);
     read(&job, &layer, keyed).await.expect("read");
@@ -115,7 +117,7 @@ async fn a_server_that_is_killed_in_the_middle() {
             tokio::task::block_in_place(|| server.kill());
         };
         let (outcome, ()) = tokio::join!(settle(&mut job, &layer, &plan), kill());
-        // It may have come to its end before.
+        // It may have finished before the crash.
         if outcome.is_err() {
             passes(outcome, "the settling");
             failed += 1;
@@ -126,7 +128,7 @@ async fn a_server_that_is_killed_in_the_middle() {
     settle(&mut job, &layer, &plan).await.expect("settled");
     job.chain.0.push(layer);
     job.compare(&[&database]).await;
-    // And the chain goes on.
+    // The chain continues.
     server.psql(&database, "DELETE FROM keyed WHERE id % 50 = 0");
     server.kill();
     server.launch();
@@ -163,7 +165,7 @@ async fn connections_that_are_cut_in_the_middle() {
     let mut failed = 0;
     for after in [5, 20, 40, 80, 120, 250, 400, 600] {
         let (outcome, _) = amid(settle(&mut job, &layer, &plan), ms(after), cut).await;
-        // At its end it needs no connections any more.
+        // Near its end, it no longer needs any connection.
         if outcome.is_err() {
             passes(outcome, &format!("the settling, cut after {after} ms"));
             failed += 1;
@@ -174,7 +176,7 @@ async fn connections_that_are_cut_in_the_middle() {
     job.chain.0.push(layer);
     job.compare(&[&database]).await;
     let (outcome, _) = amid(job.member.release(job.hold), ms(5), cut).await;
-    // It may have been over already.
+    // It may already have finished.
     if outcome.is_err() {
         passes(outcome, "the release");
     }
@@ -183,7 +185,7 @@ async fn connections_that_are_cut_in_the_middle() {
     assert_eq!(server.psql("postgres", left), "0");
 }
 
-/// An operator, or a watchdog, ends sessions and cancels statements, ours among them.
+/// An operator or watchdog terminates sessions and cancels statements, including ours.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_that_are_cancelled_and_sessions_that_are_ended() {
     let server = Server::shared();
@@ -210,7 +212,7 @@ async fn statements_that_are_cancelled_and_sessions_that_are_ended() {
     for how in ["pg_cancel_backend", "pg_terminate_backend"] {
         let (outcome, ended) = amid(read(&job, &layer, keyed), ms(200), || end(how)).await;
         assert!(ended > 0);
-        // The server may have sent all of it before it was cancelled.
+        // The server may have sent everything before the cancellation.
         if outcome.is_err() || how == "pg_terminate_backend" {
             passes(outcome, how);
         }
@@ -230,7 +232,7 @@ async fn statements_that_are_cancelled_and_sessions_that_are_ended() {
     settle(&mut job, &layer, &plan).await.expect("settled");
     job.chain.0.push(layer);
     job.compare(&[&database]).await;
-    // A transaction that does not end, and keeps a table locked.
+    // A transaction stays open and keeps a table locked.
     let limits = Limits {
         hold_deadline: Duration::from_millis(1500),
         ..limits()

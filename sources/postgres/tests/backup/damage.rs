@@ -1,4 +1,4 @@
-//! What cannot be read is left out and named, and the layer has everything else.
+//! Unreadable objects are skipped and reported. The layer contains everything else.
 
 use bytes::Bytes;
 use holdfast_postgres::member::Limits;
@@ -12,27 +12,27 @@ use std::collections::BTreeSet;
 use crate::store::SharedLayer;
 use crate::support::{Job, limits};
 
-/// The beginning of no page.
+/// An invalid page header.
 const BROKEN: &[u8] = &[0xff; 24];
 
-/// A page that nothing was written to.
+/// A zeroed page.
 const EMPTY: &[u8] = &[0; 8192];
 
 const TABLES: &str = "CREATE TABLE bad (id int PRIMARY KEY, v text); INSERT INTO bad SELECT i, md5(i::text) FROM generate_series(1, 3000) i;
     CREATE TABLE good (LIKE bad INCLUDING ALL); INSERT INTO good SELECT * FROM bad; CREATE VIEW seen AS SELECT * FROM bad;
     CREATE TABLE loose (v int); INSERT INTO loose SELECT generate_series(1, 100)";
 
-/// Values out of line: an update of `n` leaves them as they are, and the log has none of them.
+/// A table with out-of-line values. Updating `n` leaves them unchanged, so they are not in the log.
 const DOCUMENTS: &str = "CREATE TABLE doc (id int PRIMARY KEY, n int, body text); ALTER TABLE doc ALTER body SET STORAGE EXTERNAL;
     INSERT INTO doc SELECT i, 0, repeat(md5(i::text), 200) FROM generate_series(1, 40) i; CREATE TABLE good (id int PRIMARY KEY); INSERT INTO good VALUES (1)";
 
-/// A server of its own, which is stopped now and then, and writes no page by itself.
+/// Starts a dedicated server, which tests may stop and which writes no pages by itself.
 fn own_server() -> &'static Server {
     let options = Options::default().set("autovacuum", "off");
     Box::leak(Box::new(Server::start_alike(options)))
 }
 
-/// The problems since the last call, each once, and how many there are.
+/// Returns the distinct problems since the last call, and their number.
 fn problems(job: &Job) -> (String, usize) {
     let problems: BTreeSet<String> = job.problems().into_iter().collect();
     let count = problems.len();
@@ -45,7 +45,7 @@ async fn tables(job: &Job) -> Vec<String> {
     short.collect()
 }
 
-/// By page ranges, and together with other small ones.
+/// Covers a table read in page ranges, and one read together with other small tables.
 #[tokio::test]
 async fn a_damaged_table_is_left_out_until_it_is_repaired() {
     let server = own_server();
@@ -108,7 +108,7 @@ async fn a_strict_backup_fails_at_a_damaged_table() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// Rights that are taken away between two ranges, be it that to name the table.
+/// A privilege is revoked between two ranges, possibly the one needed to name the table.
 #[tokio::test]
 async fn a_right_that_is_taken_away_while_ranges_are_read_costs_one_table() {
     let server = Server::shared();
@@ -129,7 +129,7 @@ async fn a_right_that_is_taken_away_while_ranges_are_read_costs_one_table() {
         server.psql(&database, &format!("REVOKE {right} FROM hf_revoked"));
         let layer = SharedLayer::default();
         job.read_all(&relations, &layer).await;
-        // It may be read again before the end: what was not read of it is missing all the same.
+        // The table becomes readable again before the end, but its unread ranges are still missing.
         server.psql(&database, &format!("GRANT {right} TO hf_revoked"));
         let settled = job.settle_all(&backup, &relations, &layer).await;
         settled.expect("all are read");
@@ -157,7 +157,7 @@ async fn a_lost_value_leaves_its_table_out_of_an_incremental() {
     let expected = "public.doc is not in the backup: missing chunk number 0 for toast value";
     assert!(said.contains(expected), "{said}");
     server.overwrite_page(&database, values, 0, &before);
-    // The server has marked what led to the lost values as dead.
+    // The server has marked the index entries of the lost values as dead.
     server.psql(&database, "REINDEX TABLE doc");
     job.run(false).await.expect("it is read whole");
     assert_eq!(problems(&job), (String::new(), 0));
@@ -165,7 +165,7 @@ async fn a_lost_value_leaves_its_table_out_of_an_incremental() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// Rows are found without it.
+/// The rows can be found without the index.
 #[tokio::test]
 async fn a_damaged_index_costs_no_table() {
     let server = own_server();
@@ -213,7 +213,8 @@ async fn damaged_sequences_and_large_objects_cost_no_others() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// One that `pg_dump` refuses, for it has a table in no schema, and one that is dropped while it is read.
+/// `pg_dump` rejects one database because it has a table without a schema. Another is dropped while
+/// it is read.
 #[tokio::test]
 async fn databases_that_fail_at_the_end_cost_no_others() {
     let server = own_server();
@@ -241,7 +242,7 @@ async fn databases_that_fail_at_the_end_cost_no_others() {
     assert!(said.contains(expected), "{said}");
     assert_eq!(count, 1, "nobody misses the other: {said}");
     job.compare(&["shop"]).await;
-    // Repaired, it gets a new beginning.
+    // Once repaired, the database starts afresh.
     server.psql(
         "broken",
         "INSERT INTO pg_namespace SELECT * FROM kept; DROP TABLE kept",
@@ -253,7 +254,7 @@ async fn databases_that_fail_at_the_end_cost_no_others() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// It ends where the last of the merged ones does, so that the next incremental can stand on it.
+/// The merged layer ends where its last input does, so that the next incremental can build on it.
 #[tokio::test]
 async fn a_merged_layer_lacks_the_databases_that_the_last_one_does() {
     let job = Job::new(Server::shared(), "gone", 179);

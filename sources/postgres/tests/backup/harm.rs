@@ -1,4 +1,4 @@
-//! The application comes first: its disk, its connections, its bandwidth.
+//! Backups must not starve the application of disk space, connections or bandwidth.
 
 use bytes::Bytes;
 use holdfast_postgres::member::Limits;
@@ -23,7 +23,7 @@ async fn read(job: &Job, relation: &Relation) -> Result<(), Fault> {
         .await
 }
 
-/// As much log as a budget of 8 MiB does not bear.
+/// Writes enough WAL to exceed a budget of 8 MiB.
 fn write_log(server: &Server, database: &str) {
     server.psql(
         database,
@@ -69,14 +69,15 @@ async fn a_hold_that_keeps_more_log_than_its_budget_is_given_up() {
             limits.clone(),
         )
     };
-    // While it is read.
+    // While tables are read.
     let reads = job(50);
     let relations = reads.member.begin(&reads.backup(false)).await;
     let relations = relations.expect("begun");
     write_log(server, &database);
     let base = relations.iter().find(|it| !it.settles).expect("a table");
     given_up(read(&reads, &base.relation).await, server, 50);
-    // While it is settled, by another worker: the one that has looked just now would not look again for a while.
+    // While another worker settles the database. The first one has just checked, and would not
+    // check again for a while.
     let begins = job(51);
     let backup = begins.backup(false);
     let relations = begins.member.begin(&backup).await.expect("begun");
@@ -99,7 +100,7 @@ async fn a_hold_that_keeps_more_log_than_its_budget_is_given_up() {
         .await
         .expect("the next full is a new chain");
     chain.compare(&[&database]).await;
-    // While nobody reads it.
+    // While the hold is idle.
     let standings = chain.member.look_after_hold(chain.hold).await;
     let standings = standings.expect("within its budget");
     assert_eq!(standings.len(), 1);
@@ -113,7 +114,8 @@ async fn a_hold_that_keeps_more_log_than_its_budget_is_given_up() {
     chain.member.release(chain.hold).await.expect("released");
 }
 
-/// Without the look, the application's updates fail from the moment at which the key goes until the next backup.
+/// Without the periodic check, the application's updates would fail from the loss of the key until
+/// the next backup.
 #[tokio::test]
 async fn a_table_that_lost_its_key_can_be_updated_between_backups() {
     let server = Server::shared();
@@ -177,7 +179,7 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
     let most = std::cell::Cell::new(0);
     let watch = async {
         let client = connect(server, "postgres").await;
-        // One that is ended is seen a little longer, idle.
+        // A closed session briefly remains visible as idle.
         let sql =
             "SELECT count(*) FILTER (WHERE query LIKE 'COPY %'), count(*) FROM pg_stat_activity
                    WHERE application_name = 'holdfast' AND datname = $1 AND state <> 'idle'";
@@ -185,7 +187,7 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
             let row = client.query_one(sql, &[&database]).await.expect("a count");
             let (sending, busy): (i64, i64) = (row.get(0), row.get(1));
             assert!(sending <= 2, "{sending} streams");
-            // One more gets ready while they send.
+            // One more session prepares while the others send.
             assert!(busy <= 3, "{busy} sessions");
             most.set(sending.max(most.get()));
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -198,7 +200,7 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
         () = watch => {}
     }
     assert_eq!(most.get(), 2, "streams");
-    // Four tables of 1.3 MB and more.
+    // Four tables of at least 1.3 MB each.
     let took = (clock.monotonic() - begun).as_millis();
     assert!((900..10_000).contains(&took), "{took} ms");
     job.member.release(job.hold).await.expect("released");

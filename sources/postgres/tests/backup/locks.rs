@@ -1,4 +1,4 @@
-//! Servers with few locks.
+//! Servers with a small lock table.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
@@ -6,7 +6,8 @@ use holdfast_types::ErrorCode;
 
 use crate::support::{Job, limits};
 
-/// A publication of more tables than the server has locks for is made and dropped in pieces; `pg_dump` could not lock them, and that is said at once.
+/// A publication with more tables than the server has locks is created and dropped in batches.
+/// `pg_dump` could not lock them all, which is reported immediately.
 #[tokio::test]
 async fn more_tables_than_locks_are_told_of_and_leave_nothing() {
     let few = Options::default()

@@ -1,4 +1,5 @@
-//! Backups of a member, as a job makes them: spans in any order and twice, settling killed and repeated, layers put together again.
+//! Backs up a member as a job would. Spans run in any order and twice, settling is killed and
+//! retried, and layers are reassembled.
 
 mod busy;
 mod chains;

@@ -1,4 +1,4 @@
-//! What a backup says of itself to whoever asked for it.
+//! The notes that a backup reports to its caller.
 
 use bytes::Bytes;
 use holdfast_postgres_testing::{Options, Server};
@@ -62,7 +62,7 @@ async fn relations_that_were_rewritten_are_named_and_a_repeated_plan_says_the_sa
     job.member.release(job.hold).await.expect("released");
 }
 
-/// Whoever is waited for is shown at once, and noted after ten seconds.
+/// A blocker is shown immediately, and recorded in a note after ten seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_holds_up_a_slot_is_shown_and_noted() {
     let server: &'static Server = Box::leak(Box::new(Server::start(Options::default())));

@@ -1,4 +1,4 @@
-//! Targets that stand for the tables of a schema, now and later.
+//! Targets that match the current and future tables of a schema.
 
 use holdfast_postgres::member::catalog::RelationEntry;
 use holdfast_postgres_testing::Server;
@@ -15,7 +15,7 @@ fn table(database: &str, table: &str) -> TableName {
     }
 }
 
-/// The truth of a schema.
+/// Returns the actual contents of a schema on the server.
 async fn truth_of(job: &Job, database: &str, schema: &str) -> State {
     let mut truth = job.truth(database).await;
     let prefix = format!("{database}.{schema}.");
@@ -47,7 +47,7 @@ async fn a_schema_is_covered_with_tables_that_come_later() {
         );
         job.run(history).await.expect("an incremental");
         assert!(job.content().await == truth_of(&job, &database, "a").await);
-        // What came with the layer before goes on by its changes.
+        // A table added in the previous layer continues through its changes.
         server.psql(
             &database,
             &format!("INSERT INTO a.later_{number} VALUES (3)"),
@@ -75,7 +75,7 @@ async fn what_stands_for_nothing_is_refused_unless_it_is_a_whole_database() {
         let fault = fault.expect_err(name);
         assert_eq!(fault.code, ErrorCode::NotFound, "{fault}");
         assert!(fault.message.contains(name), "{fault}");
-        // Who asks before there is a job hears the same.
+        // A check before the job exists gives the same result.
         let missing = job.member.missing(&job.target).await.expect("an answer");
         assert_eq!(missing, [table(&database, name)]);
     }
@@ -156,7 +156,7 @@ async fn a_member_of_several_plans_what_it_has_of_what_is_named() {
         assert_eq!(names, expected, "{}", job.target);
         job.member.release(job.hold).await.expect("released");
     }
-    // What only tells that a name is there does no harm to what is settled.
+    // A target that only confirms that a name exists does not affect the databases being settled.
     job.partial = true;
     job.target = tables(&[
         (&elsewhere, "public.t"),
@@ -177,7 +177,7 @@ async fn a_member_of_several_plans_what_it_has_of_what_is_named() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// One without a key has no plan of its own, and is known by its number all the same.
+/// A table without a key has no plan of its own, but is still tracked by its OID.
 #[tokio::test]
 async fn named_tables_that_are_renamed_meanwhile_are_in_the_backup() {
     let server = Server::shared();
@@ -207,7 +207,8 @@ async fn named_tables_that_are_renamed_meanwhile_are_in_the_backup() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// All rows of a partitioned table are in its partitions, whatever these are called, wherever they are, and whenever they came.
+/// All partitions of a partitioned table are included, regardless of their name, schema or creation
+/// time.
 #[tokio::test]
 async fn a_partitioned_table_brings_its_partitions() {
     let server = Server::shared();
@@ -258,7 +259,7 @@ async fn a_partitioned_table_brings_its_partitions() {
             "UPDATE p SET v = v || '!' WHERE id % 3 = 0; DELETE FROM p WHERE id % 41 = 0; DELETE FROM parts.low WHERE id = 7",
         );
     }
-    // One goes and one comes while the backup reads.
+    // One partition leaves and another arrives while the backup reads.
     let notes = job.notes.take().concat();
     assert!(notes.contains("from now on: parts.low"), "{notes}");
     job.chain.0.clear();
@@ -286,7 +287,8 @@ async fn a_partitioned_table_brings_its_partitions() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// An incremental goes on with all that its chain covers by itself: by its name, whatever that becomes, or because the chain is of the whole database.
+/// An incremental keeps every table that its chain covers directly: either by name, even after a
+/// rename, or because the chain covers the whole database.
 #[tokio::test]
 async fn partitions_that_are_covered_by_themselves_stay_when_they_are_detached() {
     let server = Server::shared();
@@ -319,7 +321,7 @@ async fn partitions_that_are_covered_by_themselves_stay_when_they_are_detached()
     }
 }
 
-/// Sees that a chain holds these tables, as they are now.
+/// Checks that the chain contains these tables in their current state.
 async fn holds(job: &Job, database: &str, tables: &[&str]) {
     let (content, truth) = (job.content().await, job.truth(database).await);
     let names: Vec<&str> = content.keys().map(String::as_str).collect();

@@ -1,4 +1,4 @@
-//! Roles that are not superusers, rows that are hidden from them, and what is left out of a backup.
+//! Backups by roles that are not superusers, rows hidden from them, and exclusions.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{LoggedSource, Notes};
@@ -20,7 +20,7 @@ fn as_role(server: &'static Server, role: &str, database: &str, hold: u64) -> Jo
     )
 }
 
-/// Does what the problems say; gives them, each once.
+/// Runs the repair statements that the problems suggest. Returns the distinct problems.
 fn mend(server: &Server, database: &str, job: &Job) -> Vec<String> {
     let problems: BTreeSet<String> = job.problems().into_iter().collect();
     for problem in &problems {
@@ -53,7 +53,7 @@ async fn a_role_without_rights_is_told_the_statements_and_needs_no_more() {
         &format!("CREATE ROLE hf_plain LOGIN; {TABLES}; REVOKE ALL ON SCHEMA app FROM public"),
     );
     let mut job = as_role(server, "hf_plain", &database, 60);
-    // It may not make slots: one snapshot it is.
+    // The role may not create slots, so the backup uses snapshot mode.
     let check = job.member.check().await.expect("a check");
     assert!(check.mode.contains("full backups only"), "{check:?}");
     assert!(check.mode.contains("replication slots"), "{check:?}");
@@ -65,7 +65,7 @@ async fn a_role_without_rights_is_told_the_statements_and_needs_no_more() {
     job.run(false).await.expect("a full");
     assert_eq!(job.problems(), Vec::<String>::new());
     job.compare(&[&database]).await;
-    // With these it has the log; tables of others are copied whole.
+    // These privileges allow log mode. Other roles' tables are copied in full.
     server.psql(
         &database,
         &format!("ALTER ROLE hf_plain REPLICATION; GRANT CREATE ON DATABASE {database} TO hf_plain; ALTER TABLE app.t OWNER TO hf_plain"),
@@ -79,7 +79,7 @@ async fn a_role_without_rights_is_told_the_statements_and_needs_no_more() {
     job.run(false).await.expect("an incremental");
     job.compare(&[&database]).await;
     assert_eq!(job.problems(), Vec::<String>::new());
-    // A right that is taken away in the middle of a chain, and given again.
+    // Revoke a privilege in the middle of a chain, then grant it again.
     server.psql(&database, "REVOKE ALL ON app.loose FROM hf_plain");
     job.run(false).await.expect("it goes on without it");
     assert_eq!(tables(&job).await, ["app.t"]);
@@ -93,8 +93,8 @@ async fn a_role_without_rights_is_told_the_statements_and_needs_no_more() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// pg_dump locks all tables that it writes down, also partitioned ones: what the role cannot read is left out, and is nobody's business unless it is
-/// covered.
+/// pg_dump locks every table that it dumps, including partitioned ones. Tables that the role cannot
+/// read are excluded, and are reported only if the backup covers them.
 #[tokio::test]
 async fn what_is_not_covered_is_in_nobodys_way() {
     let server = Server::shared();
@@ -133,7 +133,7 @@ async fn what_is_not_covered_is_in_nobodys_way() {
     job.run(false).await.expect("no other right is missing");
     assert_eq!(job.problems(), Vec::<String>::new());
     job.compare(&[&database]).await;
-    // Of all that is wanted nothing can be read.
+    // None of the requested tables is readable.
     server.psql(&database, "REVOKE ALL ON app.t FROM hf_late");
     job.target = Target::Tables(vec![table("app.t")]);
     job.chain.0.clear();
@@ -165,7 +165,7 @@ async fn rows_that_are_hidden_are_told_and_never_missing() {
     job.run(false).await.expect("a full");
     job.compare(&[&database]).await;
     assert_eq!(job.content().await[&format!("{database}.app.t")].len(), 300);
-    // It is taken away after the beginning.
+    // The privilege is revoked after the backup has begun.
     job.chain.0.clear();
     let backup = job.backup(false);
     let relations = job.member.begin(&backup).await.expect("begun");
@@ -177,12 +177,12 @@ async fn rows_that_are_hidden_are_told_and_never_missing() {
     assert_eq!(tables(&job).await, ["app.loose"]);
 }
 
-/// A server of its own: backups of it are whole ones.
+/// Starts a dedicated server, because these tests back up the whole server.
 fn own_server() -> &'static Server {
     Box::leak(Box::new(Server::start_alike(Options::default())))
 }
 
-/// Databases that nobody can enter stop no other one.
+/// Inaccessible databases do not affect the others.
 #[tokio::test]
 async fn databases_that_cannot_be_entered_are_left_out() {
     let server = own_server();
@@ -212,7 +212,7 @@ async fn databases_that_cannot_be_entered_are_left_out() {
         panic!("{problems:#?}");
     };
     job.compare(&["shop"]).await;
-    // From now on it is there, and the next layer has it whole.
+    // The database is now accessible, and the next layer copies it in full.
     let (_, statement) = closed.split_once("; to mend it: ").expect("a statement");
     server.psql("postgres", statement);
     server.psql("shop", "INSERT INTO t VALUES (2)");
@@ -223,7 +223,7 @@ async fn databases_that_cannot_be_entered_are_left_out() {
         .release(job.hold)
         .await
         .expect("nobody is in the way");
-    // Alone it would be nothing.
+    // A backup of only that database would be empty.
     server.psql("postgres", "REVOKE CONNECT ON DATABASE closed FROM backup");
     job.target = Target::Databases(vec!["closed".to_owned()]);
     job.chain.0.clear();
@@ -231,7 +231,7 @@ async fn databases_that_cannot_be_entered_are_left_out() {
     assert!(fault.message.contains("may not connect"), "{fault}");
 }
 
-/// What is excluded is in no layer of the chain, whatever its incrementals are asked for.
+/// Excluded objects are in no layer of the chain, whatever the incrementals request.
 #[tokio::test]
 async fn patterns_leave_out_databases_schemas_and_tables() {
     let server = own_server();

@@ -1,4 +1,4 @@
-//! Small relations: copied whole at the end of a full, many with one statement, in objects that they share.
+//! Small relations. A full backup copies them at its end, many per statement, into shared objects.
 
 use holdfast_postgres::member::Limits;
 use holdfast_postgres::member::catalog::{Content, DatabaseCatalog};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::support::{Job, limits};
 
-/// Every kind of relation and column that is read in another way, among many plain ones.
+/// Every kind of relation and column that needs special handling, among many plain ones.
 const KINDS: &str = "
 DO $$ BEGIN FOR i IN 1..150 LOOP
   EXECUTE format('CREATE TABLE plain_%s (id int PRIMARY KEY, v text)', i);
@@ -71,7 +71,8 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
         .collect();
     assert_eq!(cut, ["public.large"], "only a large table has spans");
     job.run(false).await.expect("a full");
-    // With it no query of the table can be planned under an empty search path, and the comparison is one.
+    // With this index, no query on the table can be planned under an empty search path. The
+    // comparison runs such a query.
     server.psql(&database, "DROP INDEX counted_quarter");
     job.compare(&[&database]).await;
     let catalog = newest(&job).await;
@@ -86,10 +87,10 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
         assert!(matches!(content, Content::Shared { .. }), "{name}");
     }
     assert!(content(&catalog, "plain_7").is_whole(), "without rows");
-    // What settling was killed with is in the store, and named by nothing.
+    // The store also contains unreferenced objects from the killed settling attempt.
     assert!(objects(&job, 0) < 40, "{}", objects(&job, 0));
 
-    // From now on by their changes, and without objects where there are none.
+    // From now on they are tracked by their changes. Unchanged tables produce no objects.
     job.run(false).await.expect("an incremental of nothing");
     let unchanged = newest(&job).await;
     assert_eq!(content(&unchanged, "plain_1"), Content::Continued);
@@ -105,8 +106,9 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// What happens to the tables is written into a table without a key, in the order of each row's changes. That one is copied under F too, and says what the
-/// others are at F.
+/// Journals all writes into a table without a key, in the order of each row's changes. The journal
+/// is also copied under the final snapshot, so it shows what the other tables must contain at that
+/// point.
 const WATCHED: &str = "
 CREATE SEQUENCE nth;
 CREATE TABLE journal (nth bigint, relation oid, op text, id int, v int);
@@ -124,13 +126,14 @@ END $$;
 DO $$ BEGIN FOR i IN 0..79 LOOP CALL make('s' || i); END LOOP; END $$;
 ";
 
-/// What a writer does while one backup is taken: so much work, however long it takes.
+/// The number of steps that a writer runs during one backup, however long they take.
 const STEPS: u64 = 400;
 
-/// Tries of one backup. A job tries it again, too, if tables are changed all the time.
+/// The maximum attempts per backup. A real job also retries if tables keep changing.
 const TRIES: usize = 10;
 
-/// Changes rows, and at first tables too: whatever is tried then may have to be repeated, and its last try still meets changes of rows.
+/// Changes rows, and at first also tables. Early attempts may have to be repeated, and the last
+/// attempt still sees concurrent row changes.
 async fn disturb(server: &'static Server, database: String, seed: u64) {
     let client = connect(server, &database).await;
     let mut n = seed;
@@ -150,7 +153,7 @@ async fn disturb(server: &'static Server, database: String, seed: u64) {
                  INSERT INTO s{other} VALUES ({id} + 30, {one}) ON CONFLICT DO NOTHING; COMMIT"
             ),
         };
-        // Two may meet in a deadlock.
+        // Two writers may deadlock.
         if client.batch_execute(&sql).await.is_err() {
             client.batch_execute("ROLLBACK").await.expect("a session");
         }
@@ -169,7 +172,7 @@ async fn take(job: &mut Job, history: bool) {
     panic!("{TRIES} tries came to no end");
 }
 
-/// The columns of a row as texts of their bytes.
+/// Returns the bytes of each column of a row.
 fn numbers(row: &[u8], columns: usize) -> Vec<Option<Vec<u8>>> {
     let tuple = Tuple::parse(row.to_vec().into(), columns).expect("a row");
     let value = |field| match field {
@@ -179,7 +182,7 @@ fn numbers(row: &[u8], columns: usize) -> Vec<Option<Vec<u8>>> {
     tuple.fields().map(value).collect()
 }
 
-/// Compares every table with what the journal says of it.
+/// Compares every table with its journal entries.
 async fn follow_their_journal(job: &Job, database: &str) -> usize {
     type Rows = BTreeMap<Option<Vec<u8>>, Option<Vec<u8>>>;
     let content = job.content().await;
@@ -238,7 +241,7 @@ async fn small_tables_are_exact_whatever_happens_to_them_meanwhile() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// Its rows are gone from each snapshot soon after that was taken.
+/// The table's rows vanish from each snapshot soon after it is taken.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_that_is_truncated_all_the_time_keeps_no_backup_from_its_end() {
     let server = Server::shared();

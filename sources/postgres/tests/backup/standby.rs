@@ -1,4 +1,4 @@
-//! Standbys: reads lose against what the primary does, and there are none of its slots.
+//! Standbys. Replay from the primary cancels their reads, and they lack the primary's slots.
 
 use bytes::Bytes;
 use holdfast_postgres::member::Limits;
@@ -22,8 +22,8 @@ pub(crate) async fn follows(primary: &Server, standby: &Server) {
     panic!("the standby does not follow");
 }
 
-/// Vacuum on the primary takes rows away that the backup of the standby still sees, and the standby cancels the backup. That is an error that
-/// passes, and the database, begun again, ends right.
+/// Vacuum on the primary removes rows that the standby's backup still sees, so the standby cancels
+/// the backup. The error is transient, and the restarted backup of the database is correct.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_conflict_on_a_standby_passes() {
     let options = Options::default()
@@ -86,7 +86,8 @@ async fn a_conflict_on_a_standby_passes() {
     );
 }
 
-/// While a primary restarts, its address may lead to a standby, which has none of the slots. That passes, and ends no chain.
+/// While a primary restarts, its address may point to a standby, which has none of its slots. The
+/// error is transient and does not end the chain.
 #[tokio::test]
 async fn a_standby_that_answers_for_its_primary_ends_no_chain() {
     let primary = Server::shared();

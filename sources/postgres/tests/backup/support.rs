@@ -1,4 +1,4 @@
-//! A job in small, and the content of what it made.
+//! A miniature backup job, and helpers for reading what it wrote.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -26,10 +26,10 @@ use std::time::Duration;
 
 use crate::store::{Chain, SharedLayer};
 
-/// Rows of tables by name, sorted.
+/// The sorted rows of each table, keyed by name.
 pub(crate) type State = BTreeMap<String, Vec<Bytes>>;
 
-/// A member and the chain that is made of it.
+/// A member and its backup chain.
 pub(crate) struct Job {
     pub(crate) server: &'static Server,
     pub(crate) member: PostgresMember,
@@ -39,13 +39,14 @@ pub(crate) struct Job {
     pub(crate) hold: HoldId,
     pub(crate) settled: Vec<SettledDatabase>,
     pub(crate) options: JobOptions,
-    /// What its backups note.
+    /// The notes from its backups.
     pub(crate) notes: Notes,
     random: StdRng,
     _directory: tempfile::TempDir,
 }
 
-/// Small ones, so that folds write files, and relations of few rows are read in page ranges.
+/// Returns small limits, so that folds spill to files and even small relations are read in page
+/// ranges.
 pub(crate) fn limits() -> Limits {
     Limits {
         hold_deadline: Duration::from_secs(60),
@@ -60,7 +61,7 @@ impl Job {
         Self::over(server, &server.dsn("postgres"), database, hold, limits())
     }
 
-    /// A job whose member is reached in another way.
+    /// Creates a job that reaches its member through `dsn`.
     pub(crate) fn over(
         server: &'static Server,
         dsn: &str,
@@ -111,7 +112,8 @@ impl Job {
         }
     }
 
-    /// Reads all spans, in random order, each by a worker that dies and one that goes on; some of them twice.
+    /// Reads all spans in random order, some of them twice. For each span, one worker dies and
+    /// another resumes.
     pub(crate) async fn read_all(&mut self, relations: &[LoggedRelation], layer: &SharedLayer) {
         let backup = self.backup(false);
         let mut spans: Vec<(&Relation, KeyRange)> = relations
@@ -150,7 +152,7 @@ impl Job {
         }
     }
 
-    /// Settles all databases; killed after a while first.
+    /// Settles all databases, after a first attempt that is killed part way.
     pub(crate) async fn settle_all(
         &mut self,
         backup: &LoggedBackup,
@@ -177,7 +179,7 @@ impl Job {
                 .member
                 .settle(backup, relation, &planned, &mut span)
                 .await?;
-            // Nobody asks for the catalog of a database that is missing.
+            // The catalog of a missing database is never requested.
             if settled.relations.iter().all(|it| it.dropped_at.is_none()) {
                 span.settled();
             }
@@ -186,14 +188,14 @@ impl Job {
         Ok(())
     }
 
-    /// What was noted as missing since the last call.
+    /// Returns the problems noted since the last call.
     pub(crate) fn problems(&self) -> Vec<String> {
         let notes = self.notes.take_all().into_iter();
         let problems = notes.filter(|note| note.is_problem);
         problems.map(|note| note.text).collect()
     }
 
-    /// A whole backup: a full, or the next layer of the chain.
+    /// Runs a complete backup: a full, or the next layer of the chain.
     pub(crate) async fn run(&mut self, history: bool) -> Result<(), Fault> {
         let backup = self.backup(history);
         let relations = self.member.begin(&backup).await?;
@@ -219,7 +221,7 @@ impl Job {
         all
     }
 
-    /// What the chain holds at its end.
+    /// Returns the contents of the chain at its end.
     pub(crate) async fn content(&self) -> State {
         let catalogs = self.catalogs().await;
         let mut state = State::new();
@@ -321,7 +323,7 @@ impl Job {
         by_key.into_values().flatten().collect()
     }
 
-    /// What the tables hold now.
+    /// Returns the current contents of the tables.
     pub(crate) async fn truth(&self, database: &str) -> State {
         let dsn: Dsn = self
             .server
@@ -348,7 +350,7 @@ impl Job {
         state
     }
 
-    /// Compares the chain with the databases, at rest.
+    /// Compares the chain with the databases, which must be idle.
     pub(crate) async fn compare(&self, databases: &[&str]) {
         let mut truth = State::new();
         for database in databases {

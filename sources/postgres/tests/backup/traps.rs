@@ -1,4 +1,4 @@
-//! Pitfalls listed in docs/POSTGRES_INTERNALS.md that no other file is about.
+//! The pitfalls in docs/POSTGRES_INTERNALS.md that no other file covers.
 
 use holdfast_postgres::layout::{DefinitionReason, Handling};
 use holdfast_postgres::member::catalog::{Content, RelationEntry};
@@ -19,7 +19,7 @@ async fn entry(job: &Job, layer: usize, table: &str) -> RelationEntry {
     entry.expect("it is there")
 }
 
-/// A standby that has caught up with a database's table `t`.
+/// Starts a standby and waits until it has caught up with table `t` of the database.
 async fn standby_of(primary: &'static Server, database: &str) -> &'static Server {
     let standby: &'static Server = Box::leak(Box::new(Server::standby_of(primary)));
     for _ in 0..200 {
@@ -63,7 +63,7 @@ async fn unlogged_tables_on_a_standby_are_definitions() {
     assert_eq!(fleeting.content, Content::Definition);
 }
 
-/// A standby is promoted, and what the chain's server wrote last may not be in it.
+/// A promoted standby may lack the last writes of the chain's server.
 #[tokio::test]
 async fn a_promotion_ends_the_chain() {
     let primary = Server::shared();
@@ -86,8 +86,8 @@ async fn a_promotion_ends_the_chain() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// What is committed after the time that a layer ended at is not counted as covered: the clock is read before F waits for writers, and not
-/// when they are over.
+/// A commit after a layer's end time must not count as covered. The clock is therefore read before
+/// the final snapshot waits for writers, not after.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_layer_ends_at_a_time_before_its_position() {
     let server = Server::shared();
@@ -117,7 +117,7 @@ async fn a_layer_ends_at_a_time_before_its_position() {
     settled.expect("settled");
     let at = job.settled[0].end.at.wall;
     assert!(before < at && at < over, "{before:?} {at:?} {over:?}");
-    // A commit of the window is in it, whatever the clock was.
+    // A commit inside the window is in the layer, whatever the clock said.
     job.chain.0.push(layer);
     server.psql(&database, "UPDATE t SET v = 0 WHERE id = 1");
     let written = now();
@@ -126,7 +126,7 @@ async fn a_layer_ends_at_a_time_before_its_position() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// Rows change their table, and tables their parent, while they are read and between two layers.
+/// Rows move between tables, and tables between parents, both during reads and between layers.
 #[tokio::test]
 async fn partitions_come_and_go_and_rows_move_between_them() {
     let server = Server::shared();
@@ -179,7 +179,8 @@ async fn partitions_come_and_go_and_rows_move_between_them() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// One statement empties several tables, those that refer to them too, and begins their sequences anew.
+/// One statement truncates several tables and those that reference them, and restarts their
+/// sequences.
 #[tokio::test]
 async fn a_truncation_cascades() {
     let server = Server::shared();
@@ -232,7 +233,7 @@ async fn a_truncation_cascades() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// One transaction that is many times the memory of a fold.
+/// One transaction is many times larger than a fold's memory budget.
 #[tokio::test]
 async fn a_huge_transaction_is_folded_in_little_memory() {
     let server = Server::shared();
@@ -250,8 +251,8 @@ async fn a_huge_transaction_is_folded_in_little_memory() {
     job.member.release(job.hold).await.expect("released");
 }
 
-/// A publication of the hold's name that somebody else made is neither used nor dropped; and filters that somebody gives to ours, by which
-/// changes would be missing, are seen and taken out again.
+/// A publication with the hold's name that Holdfast did not create is neither used nor dropped.
+/// Filters added to our own publication would hide changes, so they are detected and removed.
 #[tokio::test]
 async fn a_publication_of_anothers_making_is_not_used() {
     let server = Server::shared();

@@ -1,4 +1,4 @@
-//! What ends a chain, what keeps a backup from beginning, and what there is without the log.
+//! Conditions that end a chain or prevent a backup, and backups without the change log.
 
 use holdfast_env::Env;
 use holdfast_env_testing::MemoryDisk;
@@ -49,7 +49,7 @@ async fn a_slot_that_is_lost_before_the_end_fails_the_backup() {
     assert_eq!(fault.code, ErrorCode::HistoryGone, "{fault}");
 }
 
-/// The schema is read last, and a large server's rows take hours.
+/// The schema is read last, and reading a large server's rows takes hours.
 #[tokio::test]
 async fn a_worker_without_pg_dump_says_so_before_any_row_is_read() {
     let server = Server::shared();
@@ -95,7 +95,7 @@ async fn another_server_and_no_log() {
         .expect_err("another server");
     assert_eq!(fault.code, ErrorCode::HistoryGone, "{fault}");
     job.member.release(job.hold).await.expect("released");
-    // No logical decoding: one snapshot, and no incremental after it.
+    // Without logical decoding, the backup uses one snapshot and allows no incremental.
     let mut plain = Job::new(other, &name, 13);
     plain.run(false).await.expect("a full in snapshot mode");
     plain.compare(&[&name]).await;
@@ -113,7 +113,8 @@ async fn another_server_and_no_log() {
     plain.member.release(plain.hold).await.expect("released");
 }
 
-/// Without the log there is one snapshot. A large table is read in parts, several at once, beside others, and all show the same moment.
+/// Snapshot mode uses a single snapshot. The parts of a large table are read in parallel with each
+/// other and with other tables, and all show the same moment.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parts_that_are_read_at_once_show_one_moment() {
     let server: &'static Server = Box::leak(Box::new(Server::start(
@@ -136,7 +137,7 @@ async fn parts_that_are_read_at_once_show_one_moment() {
                 if over.load(Ordering::Relaxed) {
                     return turn;
                 }
-                // Between rows of one part and another, and between tables.
+                // Transfer money between rows in different parts, and between tables.
                 let (from, to) = (turn * 37 % 400 + 1, turn * 101 % 400 + 1);
                 let sql = format!(
                     "BEGIN; UPDATE wide SET money = money - 3 WHERE id = {from}; UPDATE wide SET money = money + 2 WHERE id = {to};
@@ -170,7 +171,7 @@ async fn parts_that_are_read_at_once_show_one_moment() {
         }
     }
     assert_eq!((rows, money), (1400, 1_400_000));
-    // Nobody writes now: every row, byte by byte.
+    // With no writers, compare every row byte for byte.
     let mut job = Job::new(server, &database, 15);
     job.run(false).await.expect("a full");
     job.compare(&[&database]).await;
@@ -231,7 +232,7 @@ async fn a_hold_is_moved_and_ended_although_the_database_of_the_address_is_gone(
     assert_eq!(standings.len(), 1);
     job.member.release(job.hold).await.expect("released");
     assert_eq!(slot("count(*)"), "0");
-    // A backup wants the address to be right.
+    // A backup requires a correct address.
     let fault = job.member.begin(&job.backup(false)).await;
     assert_eq!(fault.expect_err("gone").code, ErrorCode::NotFound);
 }

@@ -1,4 +1,4 @@
-//! A backup as the product makes it, and as a restore puts it together.
+//! Takes a backup as the product does, and reassembles it as a restore does.
 
 use holdfast_env::Env;
 use holdfast_postgres::changes::{ChangeStream, WindowRequest, wait_until_flushed};
@@ -20,17 +20,17 @@ use tokio_postgres::Client;
 use crate::database::{self, Layouts, State, rows};
 use crate::slot::{Life, Slot};
 
-/// So little memory that folds of a few thousand changes write runs of runs.
+/// A memory budget so small that folding a few thousand changes needs multi-level runs.
 pub(crate) const MEMORY: usize = 256 << 10;
 
-/// A database under backup.
+/// A database that is being backed up.
 pub(crate) struct Chain {
     pub(crate) server: &'static Server,
     pub(crate) database: String,
     pub(crate) env: Env,
     pub(crate) planned: Layouts,
     pub(crate) start: Lsn,
-    /// As they were planned.
+    /// The columns at planning time.
     columns: BTreeMap<Oid, String>,
     directory: tempfile::TempDir,
     directories: std::sync::atomic::AtomicU32,
@@ -42,25 +42,25 @@ pub(crate) struct Changes {
     _session: Session,
 }
 
-/// Rows of page ranges, each right in its own snapshot.
+/// The rows of page ranges, each correct as of its own snapshot.
 #[derive(Default)]
 pub(crate) struct Base {
     rows: Vec<(Oid, Key, Tuple)>,
-    /// Relations with a range that found another file than planned.
+    /// The relations for which a range found a different filenode than planned.
     pub(crate) rewritten: BTreeSet<Oid>,
 }
 
-/// Rows above older layers.
+/// Rows that apply on top of older layers.
 pub(crate) struct Layer {
     pub(crate) folded: NetChanges,
-    /// Relations that were read whole, in the place of all older rows.
+    /// The relations that were copied in full. They replace all older rows.
     pub(crate) whole: State,
-    /// The relations as they are at its end: what the next window is planned with.
+    /// The relations at the end of the layer, which are used to plan the next window.
     pub(crate) layouts: Layouts,
 }
 
 impl Chain {
-    /// Publishes the tables and makes the slot.
+    /// Publishes the tables and creates the slot.
     pub(crate) async fn hold(server: &'static Server, database: &str, tables: &[&str]) -> Self {
         let client = connect(server, database).await;
         let publication = format!("CREATE PUBLICATION hold FOR TABLE {}", tables.join(", "));
@@ -68,7 +68,8 @@ impl Chain {
             .batch_execute(&publication)
             .await
             .expect("a publication");
-        // Before the slot: of a relation that was rewritten after its position, no change before the rewrite may count.
+        // Plan before creating the slot. If a relation is rewritten after the slot's position,
+        // changes from before the rewrite must not count.
         let planned = database::layouts(&client, tables).await;
         let columns = database::columns(&client, &planned).await;
         let slot = Slot::create(server, database, &format!("hold_{database}"), Life::Lasting).await;
@@ -85,7 +86,7 @@ impl Chain {
         }
     }
 
-    /// A new directory for runs.
+    /// Returns a new directory for runs.
     pub(crate) fn directory(&self) -> String {
         let number = self
             .directories
@@ -126,7 +127,7 @@ impl Chain {
         part.finish().await.expect("the end");
     }
 
-    /// Pages of a relation, at present.
+    /// Returns the current number of pages in a relation.
     pub(crate) async fn pages(&self, client: &Client, oid: Oid) -> u32 {
         let bytes: i64 = client
             .query_one("SELECT pg_relation_size($1::oid)", &[&oid.0])
@@ -179,7 +180,7 @@ impl Chain {
             .await
     }
 
-    /// As [`Self::finish`], in a session that has the snapshot.
+    /// Like [`Self::finish`], in a session that already has the snapshot.
     pub(crate) async fn finish_in(
         &self,
         session: &Session,
@@ -199,7 +200,7 @@ impl Chain {
         };
         let at_f: BTreeMap<_, _> = layouts.iter().map(at_f).collect();
         let columns = database::columns(session.client(), &self.planned).await;
-        // Only of what was truncated, so that each rule is tried by itself.
+        // Compare columns only for truncated tables, so that each rule is tested in isolation.
         let altered = |oid: &&Oid| {
             folded.truncated().contains_key(oid) && columns.get(oid) != self.columns.get(oid)
         };
@@ -224,7 +225,7 @@ impl Chain {
     }
 }
 
-/// Puts a base and a layer together, as a restore does.
+/// Combines a base and a layer, as a restore does.
 pub(crate) fn restore(base: &Base, layer: &Layer) -> State {
     let mut state = State::new();
     let mut touched = layer.folded.touched().expect("an index");
@@ -245,7 +246,7 @@ pub(crate) fn restore(base: &Base, layer: &Layer) -> State {
     state
 }
 
-/// Puts a layer over a state.
+/// Applies a layer to a state.
 pub(crate) fn apply(older: &State, layer: &Layer) -> State {
     let mut state = older.clone();
     for oid in layer.folded.truncated().keys().chain(layer.whole.keys()) {
@@ -272,7 +273,7 @@ fn put(state: &mut State, layer: &Layer) {
     }
 }
 
-/// Puts the state at a commit of a history window over that at its start.
+/// Applies a history window's changes up to a commit to the state at the window's start.
 pub(crate) fn apply_history(older: &State, resolved: &NetChanges) -> State {
     let mut state = older.clone();
     for oid in resolved.truncated().keys() {
@@ -302,8 +303,9 @@ pub(crate) fn apply_history(older: &State, resolved: &NetChanges) -> State {
     state
 }
 
-/// Rule ‡ of the hold: waits for every transaction that was in flight when the slot was made. One whose commit record lies before
-/// the slot's position may not be visible yet.
+/// Waits for every transaction that was in flight when the slot was created, as the hold's
+/// correctness rule requires. A transaction whose commit record precedes the slot's position may
+/// not be visible yet.
 pub(crate) async fn wait_for_transactions(client: &Client) {
     let held = "SELECT transactionid::text FROM pg_locks WHERE locktype = 'transactionid' AND mode = 'ExclusiveLock'";
     let held_now = || async {
@@ -318,12 +320,13 @@ pub(crate) async fn wait_for_transactions(client: &Client) {
     }
 }
 
-/// Whether the finish must be repeated under a newer snapshot.
+/// Returns whether the finish must be repeated under a newer snapshot.
 pub(crate) fn needs_new_snapshot(fault: &Fault) -> bool {
     fault.code == ErrorCode::HistoryGone
 }
 
-/// For each relation the transaction that last changed its row in `pg_class`, as the session's snapshot shows it.
+/// For each relation the transaction that last changed its row in `pg_class`, as the session's
+/// snapshot shows it.
 async fn file_node_xids(session: &Session) -> Result<BTreeMap<Oid, u32>, Fault> {
     // `xid` has no cast to a number.
     let query = "SELECT oid, xmin::pg_catalog.text::pg_catalog.int8 FROM pg_catalog.pg_class WHERE relkind = 'r'";

@@ -1,4 +1,4 @@
-//! What the tests need of a database: layouts, snapshots, rows.
+//! Test helpers for reading a database's layouts, snapshots and rows.
 
 use holdfast_env::Env;
 use holdfast_postgres::copy::CopyRows;
@@ -18,7 +18,7 @@ pub(crate) type Layouts = BTreeMap<Oid, Arc<Layout>>;
 /// Rows of each relation.
 pub(crate) type State = BTreeMap<Oid, BTreeMap<Key, Tuple>>;
 
-/// The layouts of tables in `public` that have a primary key, as the session sees them.
+/// Returns the layouts of tables in `public` that have a primary key, as the session sees them.
 pub(crate) async fn layouts(client: &Client, names: &[&str]) -> Layouts {
     let mut layouts = Layouts::new();
     for name in names {
@@ -85,7 +85,7 @@ pub(crate) async fn layouts(client: &Client, names: &[&str]) -> Layouts {
     layouts
 }
 
-/// Which transactions wrote the catalog's rows of each relation's columns.
+/// Returns, for each relation, the transactions that wrote the catalog rows of its columns.
 pub(crate) async fn columns(client: &Client, layouts: &Layouts) -> BTreeMap<Oid, String> {
     let oids: Vec<u32> = layouts.keys().map(|oid| oid.0).collect();
     let rows = client
@@ -101,7 +101,7 @@ pub(crate) async fn columns(client: &Client, layouts: &Layouts) -> BTreeMap<Oid,
         .collect()
 }
 
-/// A session for rows, in a transaction with an exported snapshot or one of its own.
+/// Opens a data session in a transaction, with the exported snapshot or else its own.
 pub(crate) async fn session(server: &Server, database: &str, snapshot: Option<&str>) -> Session {
     let session = plain(server, database).await;
     match snapshot {
@@ -114,14 +114,14 @@ pub(crate) async fn session(server: &Server, database: &str, snapshot: Option<&s
     session
 }
 
-/// A session for rows, outside of a transaction.
+/// Opens a data session outside a transaction.
 pub(crate) async fn plain(server: &Server, database: &str) -> Session {
     let dsn = server.dsn(database).parse().expect("a DSN");
     let session = Session::connect(&Env::system(), &dsn, Purpose::Data).await;
     session.expect("connected")
 }
 
-/// Rows of a relation, with a condition.
+/// Returns the rows of a relation that match a condition.
 pub(crate) async fn rows(session: &Session, layout: &Layout, condition: &str) -> Vec<(Key, Tuple)> {
     let columns = select_list(layout, session.spelling());
     let statement = format!(
@@ -132,7 +132,7 @@ pub(crate) async fn rows(session: &Session, layout: &Layout, condition: &str) ->
     read(CopyRows::new(stream, layout.columns.len()), layout).await
 }
 
-/// All rows of a copy.
+/// Reads all rows of a copy.
 pub(crate) async fn read(mut copy: CopyRows, layout: &Layout) -> Vec<(Key, Tuple)> {
     let mut rows = Vec::new();
     while let Some(row) = copy.next().await.expect("rows") {
@@ -141,7 +141,7 @@ pub(crate) async fn read(mut copy: CopyRows, layout: &Layout) -> Vec<(Key, Tuple
     rows
 }
 
-/// Everything that a session's snapshot sees.
+/// Returns all rows visible in a session's snapshot.
 pub(crate) async fn truth(session: &Session, layouts: &Layouts) -> State {
     let mut state = State::new();
     for layout in layouts.values() {
@@ -151,7 +151,7 @@ pub(crate) async fn truth(session: &Session, layouts: &Layouts) -> State {
     state
 }
 
-/// Fails, naming the first difference, if two states are not equal byte by byte.
+/// Asserts that two states are equal byte for byte, and reports the first difference.
 #[track_caller]
 pub(crate) fn assert_same(what: &str, got: &State, want: &State, layouts: &Layouts) {
     for (oid, want) in want {

@@ -1,4 +1,4 @@
-//! Keys of every kind: found again by the fix-up, byte by byte.
+//! The fix-up finds rows by keys of every type, byte for byte.
 
 use holdfast_postgres::fold::KeepVersions;
 use holdfast_postgres_testing::{Server, connect};
@@ -8,7 +8,7 @@ use crate::backup::{Base, Chain, restore};
 use crate::database::{assert_same, session, truth};
 use crate::slot::{Life, Slot};
 
-/// Types of a key, with a value of each.
+/// Key types, each with a sample value.
 const KEYS: [(&str, &str); 27] = [
     ("int2", "7"),
     ("bigint", "-7"),
@@ -54,7 +54,8 @@ async fn rows_are_found_again_by_keys_of_every_kind() {
     let mut sql = TYPES.to_owned();
     let names: Vec<_> = (0..KEYS.len()).map(|number| format!("k{number}")).collect();
     for (name, (kind, value)) in names.iter().zip(KEYS) {
-        // The key is the second of two, the first stands behind it, and a column looks like one of the fix-up's own.
+        // The tested key is the second key column but precedes the first in the table. One column
+        // name resembles the fix-up's own.
         sql.push_str(&format!(
             "CREATE TABLE {name} (big text, \"k0\" {kind}, n int, id int, PRIMARY KEY (id, \"k0\")); \
              ALTER TABLE {name} ALTER big SET STORAGE EXTERNAL; \

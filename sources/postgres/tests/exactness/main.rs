@@ -1,6 +1,7 @@
-//! Backups are exact while writers run: DESIGN's fuzzy base, exact finish and fold, against real servers, byte by byte.
+//! Checks byte for byte, against real servers, that backups are exact while writers run. Covers the
+//! base copy, the finish and the fold.
 //!
-//! `random` runs seeded workloads; `rules` has one deterministic test for each rule without which a backup would be wrong.
+//! `random` runs seeded workloads. `rules` has one deterministic test for each correctness rule.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 

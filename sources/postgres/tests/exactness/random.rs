@@ -23,13 +23,13 @@ use crate::database::{State, assert_same, session, truth};
 use crate::slot::{Life, Slot};
 use crate::workload::{self, TABLES, Truncating, Workload};
 
-/// Page ranges of a table.
+/// The number of page ranges per table.
 const RANGES: u32 = 6;
 
-/// Instants inside of the history window at which it is compared with what the server had.
+/// The number of instants in the history window that are compared with the server's state.
 const INSTANTS: usize = 3;
 
-/// Commits of the history window at which it is compared with a plain replay.
+/// The number of commits in the history window that are compared with a plain replay.
 const COMMITS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,7 +45,7 @@ async fn full_incremental_and_history_are_exact_while_writers_run() {
     }
 }
 
-/// The server: Debian's, or the version that `HOLDFAST_EXACTNESS_VERSION` names.
+/// Returns a server of the version in `HOLDFAST_EXACTNESS_VERSION`, or else Debian's.
 fn server() -> &'static Server {
     static OTHER: OnceLock<Server> = OnceLock::new();
     let Ok(wanted) = std::env::var("HOLDFAST_EXACTNESS_VERSION") else {
@@ -80,7 +80,7 @@ async fn run(seed: u64) {
         &chain.planned,
     );
 
-    // The incremental begins with the tables as they were at F.
+    // The incremental starts from the tables as of the final snapshot.
     chain.planned = layer.layouts;
     let mut instants = Vec::new();
     for number in 0..INSTANTS {
@@ -153,16 +153,19 @@ async fn read_base(chain: &Chain, random: &mut StdRng) -> Base {
 }
 
 async fn vacuum(admin: &Client, sql: &str) {
-    // It may lose against the writers in a deadlock; that it ran is not what is tested.
+    // It may lose a deadlock against the writers. The test does not depend on it.
     let _ = admin.batch_execute(sql).await;
 }
 
-/// Attempts at a finish after which the tables are locked, so that truncations wait.
+/// The number of finish attempts after which the tables are locked, so that truncations wait.
 const PATIENCE: u32 = 2;
 
-/// Finishes the window that begins at `from`: gives where it ends, the layer, and what the server had there. Most of the window is folded
-/// before the snapshot is taken, so that little can happen between it and the reads. In half of the cases the holder of the snapshot dies, and a later one
-/// takes over what was folded.
+/// Finishes the window that begins at `from`. Returns its end, the layer, and the server's state at
+/// that point.
+///
+/// Most of the window is folded before the snapshot is taken, so that little can happen between the
+/// snapshot and the reads. In half of the cases the snapshot's holder dies, and a later one takes
+/// over the folded changes.
 async fn finish(chain: &Chain, from: Lsn, base: &Base, random: &mut StdRng) -> (Lsn, Layer, State) {
     let early = Slot::create(
         chain.server,
@@ -194,7 +197,7 @@ async fn finish(chain: &Chain, from: Lsn, base: &Base, random: &mut StdRng) -> (
             .expect("folded");
         let folded = fold.finish().expect("folded");
         if std::mem::take(&mut is_killed) {
-            // The holder dies: what was folded stays, and goes on to the next snapshot.
+            // The holder dies. The folded changes carry over to the next snapshot.
             drop(client);
             done = (
                 Fold::resume(folded, &chain.directory(), MEMORY).expect("resumed"),
@@ -204,9 +207,10 @@ async fn finish(chain: &Chain, from: Lsn, base: &Base, random: &mut StdRng) -> (
         }
         match chain.finish_in(&client, folded, at, &base.rewritten).await {
             Ok(layer) => {
-                // In the same session: another one could wait behind a TRUNCATE that waits for this one.
+                // Use the same session. Another one could queue behind a TRUNCATE that waits for
+                // this one.
                 let want = truth(&client, &chain.planned).await;
-                // What it saw is only the truth if nothing took rows away from its snapshot.
+                // The result is a valid reference only if no rows were removed from its snapshot.
                 if is_whole(chain, &client).await {
                     return (at, layer, want);
                 }
@@ -219,7 +223,7 @@ async fn finish(chain: &Chain, from: Lsn, base: &Base, random: &mut StdRng) -> (
     panic!("no snapshot lasted");
 }
 
-/// Whether no relation was truncated since the session's snapshot.
+/// Returns whether no relation was truncated since the session's snapshot.
 async fn is_whole(chain: &Chain, session: &Session) -> bool {
     for layout in chain.planned.values() {
         if let Err(fault) = holdfast_postgres::fixup::check_file_node(session, layout).await {
@@ -230,7 +234,8 @@ async fn is_whole(chain: &Chain, session: &Session) -> bool {
     true
 }
 
-/// Compares a history window with what the server had at some instants, and with a plain replay at some commits.
+/// Compares a history window with the server's state at some instants, and with a plain replay at
+/// some commits.
 async fn history(
     chain: &Chain,
     start: &State,
@@ -248,7 +253,7 @@ async fn history(
             .as_of(*at, &chain.directory(), MEMORY)
             .expect("resolved");
         let got = apply_history(start, &resolved);
-        // A truncation after the instant took rows away from the truth, not from the history.
+        // A truncation after the instant removed rows from the reference, but not from the history.
         let want: State = want
             .iter()
             .filter(|(oid, rows)| !rows.is_empty() || got.get(oid).is_none_or(BTreeMap::is_empty))
@@ -294,7 +299,7 @@ async fn read_all(chain: &Chain, window: Range<Lsn>) -> Vec<Event> {
     events
 }
 
-/// What a plain row-by-row replay gives.
+/// Returns the result of a plain row-by-row replay.
 fn replay(start: &State, events: &[Event], end: Lsn) -> State {
     let mut state: BTreeMap<Oid, BTreeMap<Key, Tuple>> = start.clone();
     for event in events {

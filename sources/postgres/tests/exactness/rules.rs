@@ -1,5 +1,5 @@
-//! One deterministic test for each rule without which a backup would be wrong. Each shows the damage that is done without the rule, and that the
-//! rule prevents it.
+//! One deterministic test for each correctness rule. Each shows the damage without the rule, and
+//! that the rule prevents it.
 
 use holdfast_postgres::changes::ChangePosition;
 use holdfast_postgres::fixup::{check_file_node, fix_up, must_be_read_whole};
@@ -21,7 +21,7 @@ use crate::backup::{
 use crate::database::{State, assert_same, layouts, plain, rows, session, truth};
 use crate::slot::{Life, Slot};
 
-/// A table `m` with out-of-line values that fill pages four rows each, of which the first pages are full.
+/// A table `m` with out-of-line values and four rows per page. Its first pages are full.
 const MOVER: &str = "
 CREATE TABLE m (id int PRIMARY KEY, n int, pad text, big text);
 ALTER TABLE m ALTER big SET STORAGE EXTERNAL, ALTER pad SET STORAGE PLAIN;
@@ -40,7 +40,7 @@ async fn run(client: &Client, sql: &str) {
     client.batch_execute(sql).await.expect(sql);
 }
 
-/// A snapshot at an exact position, for a test that needs one of each name.
+/// Creates a snapshot at an exact position. `name` must be unique within the test.
 async fn exact(chain: &Chain, name: &str) -> Slot {
     let name = format!("{name}_{}", chain.database);
     Slot::create(chain.server, &chain.database, &name, Life::Temporary).await
@@ -56,7 +56,7 @@ async fn truth_at(chain: &Chain, slot: &Slot) -> State {
     truth(&client, &chain.planned).await
 }
 
-/// What there would be without the fix-up: rows with values that nobody knows.
+/// Counts the rows that would have unknown values without the fix-up.
 fn unresolved(folded: &NetChanges) -> usize {
     let mut rows = folded.rows();
     let mut count = 0;
@@ -78,11 +78,11 @@ async fn finish(chain: &Chain, base: &Base, slot: &Slot) -> Layer {
         .expect("finished")
 }
 
-/// A row moves by an update from a page that was not read yet to one that was: it stands in no page range, and the update does not log its big value. Only
-/// reading it again by key brings it back.
+/// An update moves a row from an unread page to one that was already read. The row is in no page
+/// range, and the update does not log its large value. Only rereading it by key recovers it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_moves_into_a_page_that_was_read_is_read_again() {
-    // Rows of a transaction that was rolled back can be vacuumed whatever other tests hold on to.
+    // Rows of a rolled-back transaction can be vacuumed even while other tests hold snapshots.
     let lost = "BEGIN; INSERT INTO m SELECT i, 0, repeat('x', 1800) FROM generate_series(1, 4) i; \
                 ROLLBACK; INSERT INTO m";
     let server = Server::shared();
@@ -112,7 +112,8 @@ async fn a_row_that_moves_into_a_page_that_was_read_is_read_again() {
     assert_same("moved", &restore(&base, &layer), &want, &chain.planned);
 }
 
-/// Keys are swapped with big values unchanged. A fold that takes unchanged values from the base row with the same key takes the other row's.
+/// Rows swap keys while their large values stay unchanged. Filling in unchanged values from the
+/// base row with the same key would use the other row's values.
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_swap_keys_keep_their_own_values() {
     let (chain, client) = mover("swap").await;
@@ -130,8 +131,9 @@ async fn rows_that_swap_keys_keep_their_own_values() {
     assert_same("swapped", &restore(&base, &layer), &want, &chain.planned);
 }
 
-/// A rewrite between two ranges (CLUSTER here, as it does not depend on what can be vacuumed) puts rows into other pages. Ranges that looked at the file
-/// node find out; ranges that did not would miss rows and have others twice.
+/// A rewrite between two ranges moves rows to other pages. Checking the filenode detects it.
+/// Without the check, some rows would be missed and others duplicated. The test uses CLUSTER, which
+/// does not depend on what can be vacuumed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rewrite_between_two_ranges_is_noticed_and_the_relation_read_whole() {
     let (chain, client) = mover("rewrite").await;
@@ -194,8 +196,9 @@ async fn a_rewrite_that_changes_rows_is_read_whole() {
     }
 }
 
-/// A rewrite just after the slot was made: what was changed before it is in the stream, in the old form. A plan that was made afterwards would take the new
-/// file for the one of the slot's position, and let the old change win over the rewritten row.
+/// A rewrite follows just after the slot is created, so the stream has earlier changes in the old
+/// form. A later plan would mistake the new file for the one at the slot's position, and let an old
+/// change override the rewritten row.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_plan_is_older_than_the_slot() {
     let (mut chain, client) = mover("plan").await;
@@ -218,7 +221,7 @@ async fn the_plan_is_older_than_the_slot() {
     assert_ne!(restore(&base, &layer), want, "the late plan would be wrong");
 }
 
-/// A TRUNCATE explains a new file node: what comes after it is all in the change stream.
+/// A TRUNCATE explains a new filenode, because everything after it is in the change stream.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_truncation_drops_the_base_and_needs_no_second_reading() {
     let (chain, client) = mover("truncate").await;
@@ -244,8 +247,9 @@ async fn a_truncation_drops_the_base_and_needs_no_second_reading() {
     assert_same("truncated", &restore(&base, &layer), &want, &chain.planned);
 }
 
-/// Rows that are inserted behind a truncation in its transaction, as loads do it: the changes are all there is, in whatever file they end. But not if the
-/// truncation does not explain what a rewrite did to the inserted rows, which nothing in the stream says.
+/// Bulk loads insert rows after a truncation in the same transaction. The changes then describe the
+/// whole table, whatever its final file. This fails if a rewrite later alters the inserted rows,
+/// because the stream does not show that.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rewrite_behind_a_truncation_is_read_whole() {
     let insert = "TRUNCATE m; INSERT INTO m VALUES (1, 1, 'x', 'y'), (2, 2, 'x', 'y')";
@@ -289,7 +293,8 @@ async fn a_rewrite_behind_a_truncation_is_read_whole() {
             true,
             format!("BEGIN; SAVEPOINT s; {insert}; RELEASE s; {using}; COMMIT"),
         ),
-        // The backup itself sees that it was published anew, which these tests do not look at: what counts here is that it cannot be hidden otherwise.
+        // A real backup notices that the table was republished, but these tests do not check that.
+        // They check that the rewrite cannot be hidden in another way.
         (
             "behind_unlogged",
             false,
@@ -306,7 +311,7 @@ async fn a_rewrite_behind_a_truncation_is_read_whole() {
         chain
             .read_pages(&mut base, chain.layout("m").oid, 0, None)
             .await;
-        // Statement by statement: several in one message would be one transaction.
+        // Send the statements one by one. In a single message they would form one transaction.
         for statement in sql.split(';') {
             if let Err(error) = client.batch_execute(statement).await {
                 let message = error.as_db_error().expect("an answer").message();
@@ -323,8 +328,9 @@ async fn a_rewrite_behind_a_truncation_is_read_whole() {
     }
 }
 
-/// A TRUNCATE after F takes away the rows that F sees. Without the comparison of file nodes after the reads, the finish would find nothing where rows
-/// were, and a table that is read whole would be empty.
+/// A TRUNCATE after the final snapshot removes the rows that the snapshot sees. Without comparing
+/// filenodes after the reads, the finish would miss rows, and a table copied in full would be
+/// empty.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_truncation_after_the_snapshot_asks_for_a_newer_one() {
     let (chain, client) = mover("after_f").await;
@@ -356,8 +362,8 @@ async fn a_truncation_after_the_snapshot_asks_for_a_newer_one() {
     assert_same("a new F", &restore(&base, &layer), &want, &chain.planned);
 }
 
-/// Another table takes the name after F, as migration tools do it. Reads go by name: without the look at what was locked they would give the other
-/// table's rows.
+/// Another table takes the name after the final snapshot, as with migration tools. Reads go by
+/// name, so without checking which relation was locked they would return the other table's rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_that_was_swapped_after_the_snapshot_is_not_taken_for_the_other() {
     let (chain, client) = mover("swapped").await;
@@ -392,12 +398,14 @@ async fn a_table_that_was_swapped_after_the_snapshot_is_not_taken_for_the_other(
     assert!(needs_new_snapshot(&error.expect_err("noticed")));
 }
 
-/// With a deferrable key two rows have the same key for a while, and a fold by key takes one for the other: such relations are not keyed.
+/// With a deferrable key, two rows can briefly share a key, and a fold by key would confuse them.
+/// Such relations are not tracked by key.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deferrable_key_cannot_be_folded() {
     let server = Server::shared();
     let database = server.create_database("deferrable");
-    // The publication takes it, as its index is the replica identity only if it is not deferrable: FULL stands in for an identity.
+    // A deferrable index cannot be the replica identity, so use FULL to let the publication accept
+    // the table.
     server.psql(
         &database,
         "CREATE TABLE d (id int, v text, PRIMARY KEY (id) DEFERRABLE INITIALLY DEFERRED); \
@@ -426,7 +434,8 @@ async fn a_deferrable_key_cannot_be_folded() {
     );
 }
 
-/// The change stream leaves stored generated columns out. Layouts do so, too, and a load computes them again.
+/// The change stream omits stored generated columns. Layouts omit them too, and a load recomputes
+/// them.
 #[tokio::test(flavor = "multi_thread")]
 async fn generated_columns_are_in_neither_pages_nor_changes() {
     let server = Server::shared();
@@ -457,7 +466,7 @@ async fn generated_columns_are_in_neither_pages_nor_changes() {
     assert_same("generated", &restore(&base, &layer), &want, &chain.planned);
 }
 
-/// Replica identity changes in the middle: deletions name another key from there on.
+/// The replica identity changes mid-window, so later deletions carry a different key.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_replica_identity_is_noticed() {
     let (chain, client) = mover("identity").await;
@@ -498,7 +507,7 @@ async fn another_replica_identity_is_noticed() {
     assert_same("identity", &restore(&base, &layer), &want, &chain.planned);
 }
 
-/// What explains a new file node, and what does not.
+/// Checks which events explain a new filenode.
 #[tokio::test]
 async fn only_the_last_truncation_explains_a_file_node() {
     let (chain, _client) = mover("explain").await;

@@ -9,7 +9,8 @@ use std::time::Duration;
 /// How long writers may keep a slot waiting.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A slot, with the snapshot of exactly its position. The snapshot, and a temporary slot, live as long as this does.
+/// A slot with the snapshot of its exact position. The snapshot, and the slot if temporary, live as
+/// long as this value.
 pub(crate) struct Slot {
     pub(crate) position: Lsn,
     pub(crate) snapshot: String,
@@ -17,7 +18,7 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// Makes a slot and exports its snapshot.
+    /// Creates a slot and exports its snapshot.
     pub(crate) async fn create(server: &Server, database: &str, name: &str, life: Life) -> Self {
         let dsn = server.dsn(database).parse().expect("a DSN");
         let session = ReplicationSession::connect(&Env::system(), &dsn).await;

@@ -1,4 +1,4 @@
-//! Writers that do everything that has ever broken a logical backup.
+//! Writers that do everything known to break logical backups.
 
 use holdfast_postgres_testing::{Server, connect};
 use rand::rngs::StdRng;
@@ -33,19 +33,19 @@ INSERT INTO ft SELECT i, 0, big(i) FROM generate_series(1, 80) i;
 INSERT INTO fg (id, n, big, f) SELECT 'k' || i, i, big(i), i / 7.0 FROM generate_series(1, 300) i;
 ";
 
-/// Keys of `fm` are drawn from twice the rows that it begins with.
+/// The key range of `fm`, which is twice its initial row count.
 const KEYS: u32 = 1800;
 
 pub(crate) fn create(server: &Server, database: &str) {
     server.psql(database, SCHEMA);
 }
 
-/// How often the writers truncate a table: a backup needs a moment between two.
+/// How often the writers truncate a table. A backup needs a gap between two truncations.
 #[derive(Debug, Clone)]
 pub(crate) struct Truncating {
-    /// One in so many of the statements that may.
+    /// One in this many eligible statements truncates.
     pub(crate) one_in: u32,
-    /// Not at present.
+    /// Whether truncations are suspended.
     pub(crate) is_paused: Arc<AtomicBool>,
 }
 
@@ -91,7 +91,7 @@ impl Workload {
                         let gid = format!("{database}-{number}-{step}");
                         transaction(&client, &mut random, &truncating, &gid).await;
                         transactions.fetch_add(1, Ordering::Relaxed);
-                        // Four writers at full speed leave nothing of two cores to the backup.
+                        // Four writers at full speed would starve the backup on two cores.
                         let pause = Duration::from_micros(random.random_range(0..8000));
                         tokio::time::sleep(pause).await;
                     }
@@ -105,7 +105,7 @@ impl Workload {
         }
     }
 
-    /// Lets the writers end their transactions.
+    /// Stops the writers after their current transactions.
     pub(crate) async fn stop(self) -> u64 {
         self.is_over.store(true, Ordering::Relaxed);
         for writer in self.writers {
@@ -115,13 +115,13 @@ impl Workload {
     }
 }
 
-/// One transaction, which may fail: keys collide, locks are waited for in circles.
+/// Runs one transaction, which may fail with a key collision or a deadlock.
 async fn transaction(client: &Client, random: &mut StdRng, truncating: &Truncating, gid: &str) {
     let kind = random.random_range(0..100u32);
     let mut sql = String::new();
     let statements = random.random_range(1..4);
     if kind < 8 {
-        // A prepared transaction, open for a while, committed or not.
+        // A prepared transaction that stays open for a while, and may or may not commit.
         sql = format!(
             "BEGIN; {}; PREPARE TRANSACTION '{gid}'",
             statement(random, truncating)
@@ -144,7 +144,7 @@ async fn transaction(client: &Client, random: &mut StdRng, truncating: &Truncati
     }
     let is_single = kind < 50;
     if kind == 10 && truncating.is_due(random.random_range(0..200)) {
-        // Alone, it explains the table's new file node.
+        // On its own, the truncation explains the table's new filenode.
         sql.push_str("TRUNCATE ft");
     } else if is_single {
         sql.push_str(&statement(random, truncating));
@@ -169,7 +169,7 @@ async fn transaction(client: &Client, random: &mut StdRng, truncating: &Truncati
         });
     }
     if client.batch_execute(&sql).await.is_err() {
-        // Some errors leave the transaction open, others there is none to end.
+        // Some errors leave the transaction open. After others there is nothing to roll back.
         let _ = client.batch_execute("ROLLBACK").await;
     }
 }
@@ -182,7 +182,7 @@ fn statement(random: &mut StdRng, truncating: &Truncating) -> String {
     match random.random_range(0..22u32) {
         0 | 1 => format!("UPDATE fm SET n = n + 1 WHERE id = {k}"),
         2 => format!("UPDATE fm SET big = big({n}) WHERE id = {k}"),
-        // The key changes and the big value does not: the log has no part of it.
+        // The key changes but the large value does not, so the log omits that value.
         3..=5 => format!("UPDATE fm SET id = {l}, n = n + 1 WHERE id = {k}"),
         6 => format!(
             "UPDATE fm SET id = id + {KEYS} WHERE id = {k}; UPDATE fm SET id = {l} WHERE id = {k} + {KEYS}"

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::{all, control, copied, data, layout};
 
-/// What is done with every kind of relation.
+/// Checks the handling of every kind of relation.
 #[tokio::test]
 async fn every_kind_of_relation_has_its_handling() {
     let server = Server::shared();
@@ -128,7 +128,7 @@ async fn every_kind_of_relation_has_its_handling() {
     assert_eq!(get("text_key").oid_columns, ["b"]);
 }
 
-/// What is said to have a binary form can be copied in it, and the rest can be copied as text.
+/// Columns marked as binary can be copied in binary format, and the rest as text.
 #[tokio::test]
 async fn every_column_can_be_copied_as_its_layout_says() {
     let server = Server::shared();
@@ -161,7 +161,7 @@ async fn every_column_can_be_copied_as_its_layout_says() {
     let sql = holdfast_postgres::pages::copy_statement(&everything, None, session.spelling());
     let copy = copied(&session, &sql).await;
     assert!(copy.ends_with(&[0xFF, 0xFF]), "the trailer");
-    // Nulls need no send function: each type's own is looked for all the same when a binary copy starts.
+    // Nulls need no send function, but a binary copy still looks up each type's at its start.
     let kept: Vec<&str> = everything
         .columns
         .iter()
@@ -197,12 +197,12 @@ async fn every_column_can_be_copied_as_its_layout_says() {
     }
 }
 
-/// Configuration tables of extensions bring their rows, their other tables do not.
+/// The rows of an extension's configuration tables are included, but not those of its other tables.
 #[tokio::test]
 async fn tables_of_extensions_are_told_apart() {
     let server = Server::shared();
     let database = server.create_database("extensions");
-    // Made a member by hand: no extension of the packages has such tables.
+    // Add the members manually, because no packaged extension has such tables.
     server.psql(
         &database,
         "CREATE EXTENSION hstore;
@@ -217,7 +217,7 @@ async fn tables_of_extensions_are_told_apart() {
     assert_eq!(inner.handling, Definition(Only::ExtensionMember));
 }
 
-/// Generated columns that are not stored, and keys over ranges of time, come with 18.
+/// Version 18 adds virtual generated columns and keys over time ranges.
 #[tokio::test]
 async fn what_18_brings_is_told_apart() {
     let server = Server::start(Options::of(Version::V18));
@@ -252,7 +252,7 @@ async fn databases_are_listed_with_what_the_role_may_do() {
     );
 }
 
-/// A relation that is locked for long does not hold up the others, nor itself.
+/// A long lock on a relation delays neither it nor the others.
 #[tokio::test]
 async fn a_locked_relation_is_read_all_the_same() {
     let server = Server::shared();
@@ -271,7 +271,7 @@ async fn a_locked_relation_is_read_all_the_same() {
     assert_eq!(relations[0].heap_bytes, 8192);
 }
 
-/// Under an older snapshot the catalogs show relations that are gone by now.
+/// Under an older snapshot, the catalogs show relations that have since been dropped.
 #[tokio::test]
 async fn a_relation_that_is_gone_is_read_under_an_older_snapshot() {
     let server = Server::shared();

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use crate::{PATIENCE, control, data, dsn, env, layout};
 
-/// F is exact: what a slot decodes up to F is what the snapshot shows, while writers run.
+/// The final snapshot is exact: while writers run, it shows exactly what a slot decodes up to its
+/// position.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_snapshot_is_what_was_committed_before_its_position() {
     let server = Server::shared();
@@ -51,7 +52,8 @@ async fn the_snapshot_is_what_was_committed_before_its_position() {
             .await
             .expect("rows")
             .get(0);
-        // Commit messages (`C`) carry the commit record's position: those before F, and the inserts (`I`) of their transactions.
+        // Commit messages (`C`) carry the commit record's position. Count the inserts (`I`) of
+        // transactions that committed before the final snapshot.
         let sql = format!(
             "SELECT count(*) FROM pg_logical_slot_peek_binary_changes('exact_test', NULL, NULL, 'proto_version', '1', 'publication_names', 'p') c
              WHERE get_byte(data, 0) = ascii('I') AND xid IN (
@@ -75,7 +77,8 @@ async fn the_snapshot_is_what_was_committed_before_its_position() {
     assert_eq!(left, "0", "the temporary slots are gone");
 }
 
-/// A holder that dies is replaced; importers under way are not disturbed; when all are dead, that is said.
+/// A dead holder is replaced without disturbing current importers. If all holders die, an error is
+/// reported.
 #[tokio::test]
 async fn a_snapshot_outlives_one_holder() {
     let server = Server::shared();
@@ -140,7 +143,8 @@ async fn a_snapshot_outlives_one_holder() {
     }
 }
 
-/// ‡ A TRUNCATE after F empties what F sees: reads under F count only for relations that `moved_since` does not name.
+/// Correctness rule: a TRUNCATE after the final snapshot empties what the snapshot sees. Reads
+/// under it are valid only for relations that `moved_since` does not list.
 #[tokio::test]
 async fn what_moved_since_the_snapshot_is_named() {
     let server = Server::shared();
@@ -181,10 +185,10 @@ async fn what_moved_since_the_snapshot_is_named() {
     assert_eq!(moved, expected);
 }
 
-/// The wait for writers ends with the deadline, and leaves nothing behind.
+/// The wait for writers ends at the deadline and leaves nothing behind.
 #[tokio::test]
 async fn a_writer_that_does_not_end_ends_the_wait() {
-    // A server of its own: the open transaction would hold up the other tests.
+    // Use a dedicated server, because the open transaction would block other tests.
     let server = Server::start(Options::default());
     server.psql("postgres", "CREATE TABLE t (a int)");
     let writer = connect(&server, "postgres").await;
@@ -197,7 +201,7 @@ async fn a_writer_that_does_not_end_ends_the_wait() {
         .await
         .expect_err("too long");
     assert_eq!(fault.code, ErrorCode::DeadlineExceeded, "{fault}");
-    // The transaction is still open, and yet the slot goes: the command was cancelled.
+    // The command was cancelled, so the slot disappears although the transaction is still open.
     crate::eventually(
         &server,
         "postgres",

@@ -34,7 +34,8 @@ fn tags_of_holds_fit_into_names_of_slots() {
     assert!(longest.slot.len() <= 63);
 }
 
-/// Only what has a key is published, one by one, so that the application's updates go on.
+/// Only tables with a key are published, individually, so that the application's updates keep
+/// working.
 #[tokio::test]
 async fn a_hold_is_placed_moved_on_and_released() {
     let server = Server::shared();
@@ -84,7 +85,8 @@ async fn a_hold_is_placed_moved_on_and_released() {
         "of keyed and leaf"
     );
 
-    // A publication follows what is keyed now; a second hold under the same names is refused.
+    // The publication follows the tables that currently have a key. A second hold with the same
+    // names is rejected.
     let fault = place(
         &env(),
         &dsn,
@@ -130,7 +132,7 @@ async fn a_hold_is_placed_moved_on_and_released() {
         .expect("asks")
         .expect("it is there");
 
-    // Whatever breaks the chain is said.
+    // Anything that breaks the chain is reported.
     let gone = |state: Option<&SlotState>, from, now: &_| {
         verify(state, &database, from, &placed.identity, now)
             .expect_err("broken")
@@ -180,7 +182,8 @@ async fn a_hold_is_placed_moved_on_and_released() {
     );
 }
 
-/// A relation that loses its key while it is published breaks the application's updates; taking it out mends that.
+/// A published relation that loses its key breaks the application's updates. Removing it from the
+/// publication fixes that.
 #[tokio::test]
 async fn a_relation_that_lost_its_key_is_taken_out() {
     let server = Server::shared();
@@ -211,7 +214,7 @@ async fn a_relation_that_lost_its_key_is_taken_out() {
             .collect::<Vec<_>>(),
         ["u"]
     );
-    // Publishing again follows the layouts, and does not touch a publication that others made.
+    // Publishing again follows the layouts, and leaves other publications alone.
     publish(
         &session,
         &names.publication,
@@ -229,7 +232,7 @@ async fn a_relation_that_lost_its_key_is_taken_out() {
     assert_eq!(fault.code, ErrorCode::FailedPrecondition);
 }
 
-/// Who is waited for is named while it lasts and when it has lasted too long; nothing is left behind then.
+/// Blockers are reported during the wait and at its timeout. A timeout leaves nothing behind.
 #[tokio::test]
 async fn who_holds_a_hold_up_is_named() {
     let server = Server::start(Options::default());
@@ -272,7 +275,7 @@ async fn who_holds_a_hold_up_is_named() {
     )
     .await;
 
-    // The same, if it is given up in the middle.
+    // The same holds if the attempt is abandoned part way.
     let given_up = tokio::time::timeout(
         short,
         place(&env(), &dsn, &names, &layouts, PATIENCE, &show),
@@ -287,7 +290,8 @@ async fn who_holds_a_hold_up_is_named() {
     )
     .await;
 
-    // Once it ends, the same hold is placed. A prepared transaction is waited for and named like any other.
+    // Once the blocker ends, the same hold can be placed. A prepared transaction is awaited and
+    // reported like any other.
     writer
         .batch_execute("PREPARE TRANSACTION 'forgotten'")
         .await
@@ -302,7 +306,7 @@ async fn who_holds_a_hold_up_is_named() {
         .expect("a hold");
 }
 
-/// Waits until the maker of a slot waits for the end of this transaction.
+/// Waits until slot creation is blocked on this transaction.
 async fn slot_waits_for(server: &Server, xid: &str) {
     let waiting = format!(
         "SELECT count(*) FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid
@@ -311,7 +315,7 @@ async fn slot_waits_for(server: &Server, xid: &str) {
     crate::eventually(server, "postgres", &waiting, "1").await;
 }
 
-/// A connection with an open transaction that has written, and the transaction's number.
+/// Returns a connection with an open writing transaction, and the transaction's ID.
 async fn writing(server: &Server) -> (tokio_postgres::Client, String) {
     let client = connect(server, "postgres").await;
     let begin = "BEGIN; INSERT INTO o VALUES (1)";
@@ -321,12 +325,15 @@ async fn writing(server: &Server) -> (tokio_postgres::Client, String) {
     (client, xid)
 }
 
-/// ‡ A commit that hangs between its log record and its visibility (here: it waits for a standby that does not exist). Its record lies
-/// before the slot's consistent point, so that the slot will not give it; and a read that began now would not see it. Without the
-/// rule it would be lost. So the hold is not ready until it is visible.
+/// Correctness rule: the hold is not ready until earlier commits are visible.
 ///
-/// To get its record in front of the consistent point, it must be written between the second and the third look that the slot's maker takes at the
-/// running transactions; two others hold the maker up at each.
+/// Here a commit hangs between its WAL record and its visibility, waiting for a standby that does
+/// not exist. Its record precedes the slot's consistent point, so the slot will not return it. A
+/// read that began now would not see it either, so without the rule it would be lost.
+///
+/// To precede the consistent point, the record must be written between the second and third time
+/// that slot creation checks the running transactions. Two other transactions block slot creation
+/// at those points.
 #[tokio::test]
 async fn a_commit_between_its_record_and_its_visibility_is_waited_for() {
     let server = Server::start(Options::default());
@@ -385,7 +392,8 @@ async fn a_commit_between_its_record_and_its_visibility_is_waited_for() {
             .collect::<Vec<_>>(),
         [Some(pid)]
     );
-    // Servers of 15.20 and its like do not make the slot before the commit is visible: then nothing is left for the hold to wait for.
+    // Releases such as 15.20 create the slot only once the commit is visible, which leaves nothing
+    // for the hold to wait for.
     if !slot_is_made {
         assert!(!placing.is_finished());
         server.psql(
@@ -398,7 +406,7 @@ async fn a_commit_between_its_record_and_its_visibility_is_waited_for() {
         assert_eq!(shown, "1", "the first pages have it");
         return;
     }
-    // What would be lost: the slot exists and does not give the row, and a snapshot does not show it.
+    // Show what would be lost: neither the slot nor a snapshot returns the row.
     let given = format!(
         "SELECT count(*) FROM pg_logical_slot_peek_binary_changes('{}', NULL, NULL, 'proto_version', '1', 'publication_names', '{}')
          WHERE get_byte(data, 0) = ascii('I')",
@@ -427,7 +435,7 @@ async fn a_commit_between_its_record_and_its_visibility_is_waited_for() {
     );
 }
 
-/// A relation that cannot be published because it stays locked is named, with who has it.
+/// If a lock prevents publishing a relation, the error names the relation and the lock holder.
 #[tokio::test]
 async fn who_keeps_a_relation_from_being_published_is_named() {
     let server = Server::shared();

@@ -59,7 +59,7 @@ async fn all(server: &Server, database: &str) -> Vec<RelationFacts> {
         .expect("the catalogs")
 }
 
-/// The layout of a table in the schema `public`.
+/// Returns the layout of a table in the schema `public`.
 async fn layout(server: &Server, database: &str, table: &str) -> Layout {
     let relations = all(server, database).await;
     let found = relations
@@ -74,7 +74,7 @@ async fn copied(session: &Session, sql: &str) -> Vec<u8> {
     chunks.concat()
 }
 
-/// Waits until a query on the server gives `wanted`, and lets tasks run meanwhile.
+/// Waits until a query returns `wanted`, letting other tasks run meanwhile.
 async fn eventually(server: &Server, database: &str, sql: &str, wanted: &str) {
     for _ in 0..400 {
         if server.psql(database, sql) == wanted {

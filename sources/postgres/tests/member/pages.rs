@@ -7,7 +7,7 @@ use holdfast_postgres_testing::{Server, connect};
 
 use crate::{all, data, layout};
 
-/// Reads a part to its end: the number of rows, and the session.
+/// Reads a part to its end. Returns the row count and the session.
 async fn rows(mut part: Box<PartRead>) -> (usize, Session) {
     let mut bytes = Vec::new();
     while let Some(chunk) = part.next().await {
@@ -16,7 +16,8 @@ async fn rows(mut part: Box<PartRead>) -> (usize, Session) {
     (count(&bytes), part.finish().await.expect("it ends"))
 }
 
-/// Counts tuples of `COPY … BINARY`: signature and header, then tuples until a field count of −1.
+/// Counts the tuples in `COPY … BINARY` output. They follow the signature and header, and end at a
+/// field count of −1.
 fn count(bytes: &[u8]) -> usize {
     let mut at = 19;
     for tuples in 0.. {
@@ -88,7 +89,7 @@ async fn ranges_hold_every_row_once_also_of_a_table_that_grows() {
         session = back;
     }
     assert_eq!(sum, 8000, "the last range takes in what the table grew by");
-    // A table that others inherit from is read by itself.
+    // A parent table is read without its children's rows.
     let (rows, session) = read(
         session,
         &layout(server, &database, "empty").await,
@@ -106,8 +107,8 @@ async fn ranges_hold_every_row_once_also_of_a_table_that_grows() {
     assert_eq!(plan(heap, heap, 8192), [PageRange::ALL]);
 }
 
-/// ‡ A rewrite between two ranges is seen: without the comparison of file nodes, rows that `VACUUM FULL` moved would be read twice or not
-/// at all, as the last lines show.
+/// Correctness rule: a rewrite between two ranges is detected. Without comparing filenodes, rows
+/// that `VACUUM FULL` moved would be read twice or not at all, as the last lines show.
 #[tokio::test]
 async fn a_rewrite_between_two_ranges_is_seen() {
     let server = Server::shared();
@@ -138,13 +139,13 @@ async fn a_rewrite_between_two_ranges_is_seen() {
     else {
         panic!("the second range must not be read");
     };
-    // What an unchecked read would have given: not the 400 rows that there are.
+    // An unchecked read would not have returned the 400 existing rows.
     let fresh = layout(server, &database, "t").await;
     let (second, _) = read(*session, &fresh, high).await;
     assert_ne!(first + second, 400);
 }
 
-/// Whatever changes a relation's rows or columns without changes in the log is seen.
+/// Every change to a relation's rows or columns that bypasses the change log is detected.
 #[tokio::test]
 async fn every_alteration_is_seen() {
     let server = Server::shared();
@@ -200,7 +201,8 @@ async fn every_alteration_is_seen() {
     }
 }
 
-/// A rewrite cannot begin while a range is read; one that is under way is waited for, and then seen.
+/// A rewrite cannot begin while a range is read. A rewrite in progress is awaited and then
+/// detected.
 #[tokio::test]
 async fn the_lock_comes_before_the_snapshot() {
     let server = Server::shared();
@@ -223,7 +225,7 @@ async fn the_lock_comes_before_the_snapshot() {
         () = tokio::time::sleep(std::time::Duration::from_millis(300)) => {}
     }
     application.batch_execute("COMMIT").await.expect("commits");
-    // A snapshot from before the wait would show the relation empty, with the file node that was planned.
+    // A snapshot taken before the wait would show an empty relation with the planned filenode.
     let opened = opening.await.expect("it opens");
     assert!(
         matches!(opened, OpenOutcome::Changed(_, LayoutChange::Rewritten)),
@@ -231,7 +233,7 @@ async fn the_lock_comes_before_the_snapshot() {
     );
 }
 
-/// Under a snapshot that is older than a TRUNCATE, the relation looks empty: it is not read then.
+/// A relation appears empty under a snapshot older than its TRUNCATE, so it is not read.
 #[tokio::test]
 async fn an_older_snapshot_does_not_read_a_truncated_relation() {
     let server = Server::shared();
@@ -263,7 +265,7 @@ async fn an_older_snapshot_does_not_read_a_truncated_relation() {
     );
 }
 
-/// Row-level security is an error, and odd names are names.
+/// Row-level security causes an error, and unusual names are quoted correctly.
 #[tokio::test]
 async fn hidden_rows_are_an_error_and_odd_names_are_names() {
     let server = Server::shared();
@@ -292,7 +294,7 @@ async fn hidden_rows_are_an_error_and_odd_names_are_names() {
     let session = Session::connect(&crate::env(), &dsn, purpose)
         .await
         .expect("a session");
-    // Reading everything does not go past policies.
+    // Permission to read everything does not bypass policies.
     let fine = layout(server, &database, name).await;
     let (rows, session) = read(session, &fine, PageRange::ALL).await;
     assert_eq!(rows, 1);
@@ -311,7 +313,7 @@ async fn hidden_rows_are_an_error_and_odd_names_are_names() {
     assert!(fault.message.contains("row-level security"), "{fault}");
 }
 
-/// A lock that is not granted in time is an error that passes by itself; a missing relation leaves the transaction as it was.
+/// A lock timeout is a transient error. A missing relation leaves the transaction usable.
 #[tokio::test]
 async fn locks_that_are_not_granted_are_tried_again() {
     let server = Server::shared();

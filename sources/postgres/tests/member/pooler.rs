@@ -12,13 +12,14 @@ use tokio::sync::Mutex;
 
 use crate::env;
 
-/// A pooler that shares one connection to the server between all its clients, a transaction at a time, as PgBouncer does in transaction mode.
+/// A pooler that shares one server connection among all clients, one transaction at a time, like
+/// PgBouncer in transaction mode.
 struct Pooler {
     upstream: Mutex<TcpStream>,
     greeting: Vec<u8>,
 }
 
-/// Reads one message: its tag and its bytes, tag and length included.
+/// Reads one message. Returns its tag and its bytes, including tag and length.
 async fn message(socket: &mut TcpStream) -> Option<(u8, Vec<u8>)> {
     let tag = socket.read_u8().await.ok()?;
     let length = socket.read_u32().await.ok()?;
@@ -71,7 +72,7 @@ impl Pooler {
             let length = client.read_u32().await.ok()?;
             let mut rest = vec![0; length as usize - 4];
             client.read_exact(&mut rest).await.ok()?;
-            // A request for TLS is denied; anything else begins the session.
+            // Deny a TLS request. Anything else starts the session.
             if rest.starts_with(&[0x04, 0xD2, 0x16, 0x2F]) {
                 client.write_all(b"N").await.ok()?;
                 continue;
@@ -82,7 +83,7 @@ impl Pooler {
         loop {
             let mut first = Some(message(&mut client).await?);
             let mut upstream = self.upstream.lock().await;
-            // Until the transaction ends, the connection is this client's.
+            // This client owns the connection until the transaction ends.
             loop {
                 let (tag, bytes) = match first.take() {
                     Some(first) => first,
@@ -124,7 +125,7 @@ async fn a_pooler_that_shares_connections_is_refused() {
     };
     let report = match check(&env(), &dsn, &request).await {
         Ok(report) => report,
-        // With statements prepared under the same name by two clients it may not even get so far.
+        // It may fail earlier if two clients prepare statements under the same name.
         Err(fault) => panic!("{fault}"),
     };
     let found = report

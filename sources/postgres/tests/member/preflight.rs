@@ -24,7 +24,7 @@ fn about<'a>(report: &'a Report, about: &str) -> Vec<&'a Finding> {
         .collect()
 }
 
-/// Follows the advice: runs every statement that mends something which keeps the backup from log mode or from being made.
+/// Runs the suggested fix for every finding that prevents log mode or the backup itself.
 fn mend(server: &Server, database: &str, report: &Report) {
     for finding in report
         .all_findings()
@@ -38,7 +38,7 @@ fn mend(server: &Server, database: &str, report: &Report) {
     }
 }
 
-/// Rights are looked at before anything is read, and the statements that are proposed mend what they say.
+/// Privileges are checked before anything is read, and the suggested statements fix the findings.
 #[tokio::test]
 async fn a_role_without_rights_is_told_what_it_lacks() {
     let server = Server::shared();
@@ -146,9 +146,10 @@ async fn what_is_handled_is_told() {
             .as_deref()
             .is_some_and(|mend| mend.contains("ADD PRIMARY KEY"))
     );
-    // In text, computed again, numbers of type oid, and names of roles: copied whole.
+    // Four findings: stored as text, recomputed, values of type oid, and role names, which force a
+    // full copy.
     assert_eq!(about(&report, "public.odd").len(), 4, "{report}");
-    // Everything is looked at where no database is named, and a missing one is an error.
+    // If no database is named, all are checked. A missing one is an error.
     let report = check(&env(), &dsn(server, &database), &Request::default())
         .await
         .expect("a report");
@@ -181,7 +182,7 @@ async fn what_is_handled_is_told() {
     );
 }
 
-/// A server that cannot decode, has no room, or holds on to old transactions.
+/// A server that lacks logical decoding or free slots, or has old open transactions.
 #[tokio::test]
 async fn a_server_without_logical_decoding_gets_snapshot_mode() {
     let options = Options::default()
@@ -215,7 +216,7 @@ async fn a_server_without_logical_decoding_gets_snapshot_mode() {
             "{report}"
         );
     }
-    // The advice mends it.
+    // Following the advice fixes it.
     for finding in report.all_findings() {
         for statement in finding
             .mend
@@ -253,7 +254,7 @@ async fn a_server_without_room_for_wal_senders_gets_snapshot_mode() {
     assert_eq!(report.mode, Mode::Log, "{report}");
 }
 
-/// A standby is backed up in snapshot mode, exactly.
+/// A standby gets an exact backup in snapshot mode.
 #[tokio::test]
 async fn a_standby_gets_snapshot_mode() {
     let primary = Server::shared();

@@ -1,4 +1,4 @@
-//! Servers that somebody else runs, and servers that are too old.
+//! Managed servers, and servers that are too old.
 
 use holdfast_postgres::preflight::{Request, Severity, check};
 use holdfast_postgres::session::{Purpose, Session};
@@ -22,8 +22,8 @@ async fn a_server_older_than_14_is_refused() {
     assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
 }
 
-/// Who runs a server is told by the names of its settings, and what mends a finding is said in the provider's own terms. The server is an
-/// ordinary one whose list of settings has such a name.
+/// The provider is recognised by the names of the server's settings, and fixes are phrased in the
+/// provider's terms. The test uses an ordinary server whose list of settings includes such a name.
 #[tokio::test]
 async fn advice_is_the_providers_own() {
     let server = Server::start_alike(
@@ -78,7 +78,8 @@ async fn advice_is_the_providers_own() {
     ];
     for (name, advice) in cases {
         if let Some(name) = name {
-            // The view is what the preflight reads; settings of that kind exist in the provider's build alone.
+            // The preflight check reads this view. The real settings exist only in the provider's
+            // build.
             let fake = definition.replacen(
                 "a.name",
                 &format!(

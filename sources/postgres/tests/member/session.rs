@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::{control, copied, data, dsn, dsn_as, env, eventually, layout};
 
-/// Settings of the role and the database do not reach our sessions.
+/// Role and database settings do not affect our sessions.
 #[tokio::test]
 async fn settings_of_roles_and_databases_are_overruled() {
     let server = Server::shared();
@@ -46,7 +46,7 @@ async fn settings_of_roles_and_databases_are_overruled() {
     );
 }
 
-/// Bytes of text are never converted, and names that are not ASCII are found all the same.
+/// Text is never converted, and non-ASCII names are still found.
 #[tokio::test]
 async fn text_stays_in_the_encoding_of_the_database() {
     let server = Server::shared();
@@ -116,7 +116,8 @@ async fn a_dropped_session_stops_its_statement() {
     eventually(server, &database, sleeping, "0").await;
 }
 
-/// SCRAM, MD5 and cleartext, for SQL and for the replication protocol; secrets stay out of errors.
+/// SCRAM, MD5 and cleartext logins work for SQL and for the replication protocol. Errors contain no
+/// secrets.
 #[tokio::test]
 async fn passwords_log_in_and_are_not_told() {
     let hba = "local all all trust
@@ -201,7 +202,7 @@ async fn a_local_socket_and_errors_of_the_way_there() {
     assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");
 }
 
-/// What the address asks of the server is done, but for settings that sessions make themselves.
+/// The options in the DSN take effect, except for settings that sessions pin themselves.
 #[tokio::test]
 async fn options_of_the_address_reach_the_server() {
     let server = Server::shared();
@@ -221,7 +222,7 @@ async fn options_of_the_address_reach_the_server() {
         .expect("a session");
 }
 
-/// A server that crashes, or ends a session, is an error that passes by itself; nothing hangs.
+/// A server crash or a terminated session causes a transient error, and nothing hangs.
 #[tokio::test]
 async fn a_crash_in_the_middle_of_a_copy_is_an_error_that_passes() {
     use futures::StreamExt;
@@ -262,7 +263,7 @@ async fn a_crash_in_the_middle_of_a_copy_is_an_error_that_passes() {
     control(&server, "postgres").await;
 }
 
-/// An exported snapshot lives in a transaction of the connection that made the slot.
+/// An exported snapshot lives in a transaction of the connection that created the slot.
 #[tokio::test]
 async fn a_limit_on_transactions_does_not_end_an_exported_snapshot() {
     let server = Server::start_alike(Options::of(Version::V17));

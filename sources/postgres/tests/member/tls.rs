@@ -24,7 +24,7 @@ impl Authority {
         self.0.pem()
     }
 
-    /// A certificate and its key.
+    /// Issues a certificate and its key.
     fn issue(&self, names: &[&str], common_name: &str) -> (String, String) {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).expect("parameters");
@@ -104,7 +104,7 @@ async fn every_mode_means_what_it_means_to_libpq() {
         .expect_err("the server insists");
     assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
 
-    // The chain is right, the name is not: 127.0.0.1 is not in the certificate.
+    // The chain is valid, but 127.0.0.1 is not among the certificate's names.
     assert!(
         both(&at(
             "ssl",
@@ -124,7 +124,7 @@ async fn every_mode_means_what_it_means_to_libpq() {
             .await
             .expect("the name is right")
     );
-    // Reached by its address, and known by its name.
+    // Connect by address, and verify by name.
     let by_address = format!("{wrong_name}&hostaddr=127.0.0.1");
     assert!(
         both(&at("ssl", "localhost", &by_address))
@@ -135,7 +135,7 @@ async fn every_mode_means_what_it_means_to_libpq() {
         .await
         .expect_err("another name");
 
-    // An authority that did not sign it; the certificate itself as what is trusted.
+    // Try an authority that did not sign the certificate, then trust the certificate itself.
     let strange = format!("sslmode=verify-ca&sslrootcert={}", escape(&stranger.pem()));
     let fault = both(&at("ssl", "localhost", &strange))
         .await

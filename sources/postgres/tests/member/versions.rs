@@ -8,14 +8,15 @@ use holdfast_postgres_testing::{Options, Server, Version};
 
 use crate::{PATIENCE, all, control, data, dsn, env};
 
-/// The whole way, on every version that is not the other tests' own: preflight, hold, pages, exact snapshot, release.
+/// Runs preflight, hold, pages, exact snapshot and release on every version that the other tests do
+/// not use.
 #[tokio::test]
 async fn every_version_goes_the_whole_way() {
     for version in Version::ALL {
         let options = match version {
-            // The other tests' own.
+            // The other tests cover this version.
             Version::V15 => continue,
-            // It raises the level by itself when a slot is made.
+            // This version raises the level automatically when a slot is created.
             Version::V19 => Options::of(version).set("wal_level", "replica"),
             _ => Options::of(version),
         };

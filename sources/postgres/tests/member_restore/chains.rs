@@ -1,4 +1,4 @@
-//! Whole databases, from one layer and from several.
+//! Restores of whole databases, from one layer and from several.
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::LoggedSource;
@@ -16,10 +16,10 @@ pub(crate) fn make_everything(server: &Server) -> String {
     make(server, EVERYTHING)
 }
 
-/// Makes a database by statements that name the roles of the fixture.
+/// Creates a database from statements that use the fixture's roles.
 pub(crate) fn make(server: &Server, statements: &str) -> String {
     for role in ["hf_owner", "hf_reader", "\"hf Odd\"\"Role\""] {
-        // Another test may have made it.
+        // Another test may have created it.
         let _ = server.try_psql("postgres", &format!("CREATE ROLE {role}"));
     }
     let database = server.create_database("restored");
@@ -45,7 +45,7 @@ async fn a_full_layer_comes_back_under_another_name_while_the_original_lives() {
     assert!(sum.rows.0 > 500);
     assert_eq!(contents(server, &database), contents(server, &name));
     assert_eq!(schema_of(server, &database), schema_of(server, &name));
-    // Said once more by somebody who did not hear that it was done.
+    // A caller that missed the reply repeats the call.
     let again = restorer(server).finish(&restore, &store).await;
     assert_eq!(again.expect("nothing left to do"), sum);
     restorer(server)
@@ -53,7 +53,7 @@ async fn a_full_layer_comes_back_under_another_name_while_the_original_lives() {
         .await
         .expect("discarded");
     assert_eq!(contents(server, &database), contents(server, &name));
-    // The name is taken now, and so is no other restore's.
+    // The name is now taken, so another restore cannot use it.
     let refused = restorer(server)
         .begin(&renamed(502, &database, &name, None), &store)
         .await;
@@ -62,7 +62,8 @@ async fn a_full_layer_comes_back_under_another_name_while_the_original_lives() {
     assert_eq!(hidden(server, 502, &[]), "");
 }
 
-/// Changes of every kind, also some that a fold must follow: keys that move, values out of line that stay, tables that are emptied.
+/// Tables for changes of every kind, including those that are hard to fold: key updates, unchanged
+/// out-of-line values and truncations.
 pub(crate) const TABLES: &str = "CREATE TABLE plain (id integer PRIMARY KEY, n integer, note text);
     ALTER TABLE plain ALTER note SET STORAGE EXTERNAL;
     INSERT INTO plain SELECT n, n, repeat(md5(n::text), CASE n % 3 WHEN 0 THEN 100 ELSE 1 END) FROM generate_series(1, 900) AS n;
@@ -73,7 +74,7 @@ pub(crate) const TABLES: &str = "CREATE TABLE plain (id integer PRIMARY KEY, n i
     CREATE TABLE quiet (id integer PRIMARY KEY, m text);
     INSERT INTO quiet SELECT n, md5(n::text) FROM generate_series(1, 2000) AS n;";
 
-/// Some changes, others with each number.
+/// Applies a set of changes that differs for each `number`.
 pub(crate) fn change(server: &Server, database: &str, number: usize) {
     let statements = [
         "UPDATE plain SET n = n + 1000 WHERE id % 5 = 0; DELETE FROM plain WHERE id % 17 = 0".to_owned(),

@@ -1,4 +1,4 @@
-//! Restores of layers that were made without a damaged table.
+//! Restores of layers that omit a damaged table.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{LoggedRestore, LoggedSource};
@@ -8,7 +8,7 @@ use crate::history::now;
 use crate::store::Store;
 use crate::{member, renamed, restorer, rows_of};
 
-/// Values out of line, of which the log has none when `n` is updated.
+/// A table with out-of-line values, which are not logged when `n` is updated.
 const SOURCE: &str = "CREATE TABLE doc (id int PRIMARY KEY, n int, body text); ALTER TABLE doc ALTER body SET STORAGE EXTERNAL;
     INSERT INTO doc SELECT i, 0, repeat(md5(i::text), 200) FROM generate_series(1, 40) i; CREATE VIEW seen AS SELECT n FROM doc;
     CREATE TABLE good (id int PRIMARY KEY, n int); INSERT INTO good SELECT i, 0 FROM generate_series(1, 100) i";
@@ -51,9 +51,10 @@ async fn everything_but_a_damaged_table_comes_back() {
         });
         assert!(named, "{notes:#?}");
     }
-    // Repaired, it is there again, also where the layer without it was merged with the next one.
+    // Once repaired, the table is restored again, even if the layer that lacks it was merged with
+    // the next one.
     server.overwrite_page(&database, VALUES, 0, &before);
-    // The server has marked what led to the lost values as dead.
+    // The server has marked the index entries of the lost values as dead.
     server.psql(&database, "REINDEX TABLE doc");
     store.backup(&source, 41, target(), false, |_| {}).await;
     source.release(HoldId(41)).await.expect("released");
@@ -67,7 +68,8 @@ async fn everything_but_a_damaged_table_comes_back() {
     }
 }
 
-/// All rows of a partitioned table are in its partitions: by its name it comes whole, or not at all.
+/// A partitioned table's rows are all in its partitions. When named, it is restored completely or
+/// not at all.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_table_without_a_partition_is_refused_by_name() {
     let server = Server::start_alike(Options::default().set("autovacuum", "off"));

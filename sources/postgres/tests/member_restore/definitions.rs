@@ -1,4 +1,4 @@
-//! What a layer says of how its objects are made.
+//! The object definitions that a layer reports.
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedSource, ObjectDefinition};

@@ -1,4 +1,4 @@
-//! Types that are altered while their tables stay as they are.
+//! Types that are altered while their tables stay unchanged.
 
 use holdfast_postgres::layout::{Handling, WholeReason};
 use holdfast_postgres::member::catalog::{Content, DatabaseCatalog, RelationEntry};
@@ -26,8 +26,8 @@ fn entry(store: &Store, layer: usize, table: &str) -> RelationEntry {
     entry.expect("it is there")
 }
 
-/// The table's file and its own catalog rows do not change: without the types' rows in its stamp the rows that were read before keep
-/// the old form, and are refused by the table that the restore makes.
+/// The table's file and its own catalog rows do not change. If its stamp did not include the types'
+/// rows, rows read earlier would keep the old form, and the restored table would reject them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_of_types_that_are_altered_are_read_again() {
     let server = Server::shared();
@@ -36,7 +36,8 @@ async fn rows_of_types_that_are_altered_are_read_again() {
     let source = member(server, "forms");
     let mut store = Store::default();
     let target = || Target::Databases(vec![database.clone()]);
-    // Three tables have a key and a span each: what is done before the fourth is done when all are read.
+    // Three tables have a key and one span each, so the hook before the fourth span runs after all
+    // of them are read.
     let alter = |number: usize| {
         if number == 3 {
             server.psql(
@@ -70,13 +71,13 @@ async fn rows_of_types_that_are_altered_are_read_again() {
     let whole = |layer, table| matches!(entry(&store, layer, table).content, Content::Whole { .. });
     assert!(whole(1, "moody") && whole(1, "nested"));
     assert!(whole(2, "moody") && whole(2, "nested"));
-    // A new label changes no row that is there.
+    // A new label changes no existing row.
     assert_eq!(entry(&store, 3, "moody").content, Content::Continued);
     assert_eq!(entry(&store, 3, "calm").content, Content::Continued);
     source.release(HoldId(1)).await.expect("released");
     for (layers, truth) in truths.iter().enumerate() {
         if layers == 0 {
-            // The first layer has the name that the role had then.
+            // The first layer contains the role's old name.
             server.psql("postgres", "CREATE ROLE hf_before");
         }
         let name = format!("{database}_{layers}");
@@ -88,7 +89,8 @@ async fn rows_of_types_that_are_altered_are_read_again() {
     }
 }
 
-/// What the target holds is compared with what was loaded, also of tables whose sum the backup has not.
+/// The target's contents are compared with the loaded data, even for tables that have no checksum
+/// in the backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_row_that_goes_behind_the_restores_back_is_noticed() {
     let server = Server::shared();

@@ -1,4 +1,4 @@
-//! Restores for who was given an empty database and may not create one, and what patterns leave out.
+//! Restores into an empty database by a role that may not create one, and exclusion patterns.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{CheckLevel, LoggedRestore, LoggedSource};
@@ -49,7 +49,7 @@ async fn a_database_that_was_given_is_filled_and_emptied_again() {
         SELECT count(*) FROM pg_extension; SELECT has_database_privilege('public', 'plot', 'CONNECT')";
     let before = server.psql("plot", everything);
 
-    // Loaded and thrown away: the database is as it was.
+    // After a load is discarded, the database is unchanged.
     let first = restore(4001, "plot");
     let found = worker.check(&first, &store).await.expect("looked at");
     assert_eq!(found.blocking().count(), 0, "{found:#?}");
@@ -61,7 +61,7 @@ async fn a_database_that_was_given_is_filled_and_emptied_again() {
     worker.discard(JobId(4001)).await.expect("discarded");
     assert_eq!(server.psql("plot", everything), before);
 
-    // A begin that is repeated goes on with what is there.
+    // A repeated `begin` resumes from the existing state.
     let second = restore(4002, "plot");
     worker.begin(&second, &store).await.expect("begun");
     store.restore(&worker, &second).await.expect("restored");
@@ -80,7 +80,7 @@ async fn a_database_that_was_given_is_filled_and_emptied_again() {
         ErrorCode::FailedPrecondition
     );
 
-    // Where everything goes was decided at the beginning, whatever the role may do since.
+    // The destination is fixed at the start, even if the role's privileges change later.
     server.psql("postgres", "CREATE DATABASE yard OWNER tenant");
     let fourth = restore(4004, "yard");
     let loaded = store
@@ -93,7 +93,7 @@ async fn a_database_that_was_given_is_filled_and_emptied_again() {
     assert_eq!(rows_of(&server, &database), rows_of(&server, "yard"));
     assert_eq!(server.psql("yard", left), "0");
 
-    // An empty database in the place of a finished one is not taken for it.
+    // An empty database that replaces a finished one is not mistaken for it.
     let definitions = LoggedRestore {
         options: RestoreOptions {
             schema_only: true,
@@ -143,7 +143,8 @@ async fn a_member_of_the_owners_restores_what_is_theirs() {
     let owner = "SELECT datdba::regrole FROM pg_database WHERE datname = 'returned'";
     assert_eq!(server.psql("postgres", owner), "app");
 
-    // Single tables come back with their owners too. Who is no member of these is refused.
+    // Individual tables also keep their owners. A role that is not a member of those owners is
+    // rejected.
     server.psql("postgres", "CREATE DATABASE house OWNER helper");
     server.psql("postgres", "CREATE ROLE stranger LOGIN CREATEDB");
     let table = LoggedRestore {
@@ -180,7 +181,7 @@ async fn rows_that_a_plain_check_refuses_come_back() {
     source.release(HoldId(43)).await.expect("released");
     let worker = restorer(server);
     let restore = renamed(4020, &database, &format!("{database}_again"), None);
-    // Whoever runs the job tries again what is unavailable.
+    // A real job retries after `Unavailable`.
     let fault = store.restore(&worker, &restore).await;
     let fault = fault.expect_err("the check refuses a row");
     assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");

@@ -1,4 +1,4 @@
-//! Commits inside a layer with history.
+//! Restores to commits inside a layer with history.
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedRestore, LoggedSource};
@@ -39,7 +39,7 @@ async fn every_commit_of_a_history_is_as_it_was() {
             change(server, &database, number)
         })
         .await;
-    // A folded layer between: rows whose values were left as they were come from it, or from the base below it.
+    // Put a folded layer in between. Unchanged values come from it, or from the base below it.
     for number in [0, 1, 3] {
         change(server, &database, number);
     }
@@ -67,7 +67,7 @@ async fn every_commit_of_a_history_is_as_it_was() {
         assert_eq!(&rows_of(server, &name), truth, "after change {number}");
         server.psql("postgres", &format!("DROP DATABASE {name}"));
     }
-    // What no layer has is refused, before anything is made.
+    // A position that no layer covers is rejected before anything is created.
     let older = Store(store.0[..2].to_vec());
     let restore = renamed(550, &database, "never", Some(before));
     let refused = older.restore(&restorer(server), &restore).await;
@@ -102,7 +102,8 @@ async fn what_a_history_has_only_at_its_end_is_named() {
     assert!(!refused.message.contains("public.keyed"), "{refused:?}");
 }
 
-/// What a table had in a partition that it lost is in none of those that it has at the layer's end.
+/// The rows of a lost partition are in none of the partitions that the table has at the layer's
+/// end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_that_lost_a_partition_in_the_layer_is_refused() {
     let server = Server::shared();

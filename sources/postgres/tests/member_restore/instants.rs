@@ -1,7 +1,8 @@
-//! Random instants of random histories, in which tables, definitions, roles and whole databases come, change and go. Each is restored as the server was, or refused by
-//! the names of what the log does not tell, and of nothing else.
+//! Restores to random instants of random histories, in which tables, definitions, roles and
+//! databases are created, changed and dropped. Each restore either matches the server, or is
+//! rejected with the names of only those objects whose changes the log does not record.
 //!
-//! Nobody else writes, so that the server itself is the truth of each instant.
+//! There are no other writers, so the server itself is the reference for each instant.
 
 use holdfast_postgres::member::catalog::{DatabaseCatalog, last_before};
 use holdfast_postgres_testing::{Options, Server, Version};
@@ -16,18 +17,18 @@ use crate::history::{log_end, now};
 use crate::store::Store;
 use crate::{PART, member, restorer, rows_of, schema_of};
 
-/// Layers with history in each chain.
+/// The number of layers with history in each chain.
 const LAYERS: usize = 3;
 
-/// Steps in each of them.
+/// The number of steps per layer.
 const STEPS: usize = 6;
 
-/// Instants of each that are restored.
+/// The number of instants restored per layer.
 const INSTANTS: usize = 2;
 
 const HOLD: u64 = 70;
 
-/// What every seed begins with, in each of its databases.
+/// The initial schema of each database, for every seed.
 const SCHEMA: &str = "CREATE TYPE mood AS ENUM ('sad', 'happy');
     CREATE FUNCTION twice(n int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n * 2';
     CREATE TABLE first (id int PRIMARY KEY, v text, m mood DEFAULT 'sad');
@@ -40,7 +41,7 @@ const SCHEMA: &str = "CREATE TYPE mood AS ENUM ('sad', 'happy');
     CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM third WITH NO DATA;
     CREATE SEQUENCE numbers;";
 
-/// Changes that the log tells whole. `{n}` is another number each time.
+/// Changes that the log records completely. `{n}` is a different number each time.
 const LOGGED: [&str; 9] = [
     "UPDATE first SET v = '{n}' WHERE id % 7 = {n} % 7",
     "DELETE FROM first WHERE id % 31 = {n} % 31; INSERT INTO first VALUES (1000 + {n}, 'new', 'happy')",
@@ -53,7 +54,7 @@ const LOGGED: [&str; 9] = [
     "REINDEX TABLE first",
 ];
 
-/// Changes that the log does not tell, and what a refusal may name for them.
+/// Changes that the log does not record, with the objects that a rejection may name.
 const UNLOGGED: [(&str, &[&str]); 22] = [
     ("INSERT INTO loose VALUES ('{n}')", &["public.loose"]),
     ("DELETE FROM loose", &["public.loose"]),
@@ -97,14 +98,14 @@ const UNLOGGED: [(&str, &[&str]); 22] = [
     ("DROP VIEW seen", &["public.seen"]),
 ];
 
-/// What a server was.
+/// The state of a server at one position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Moment {
     at: Position,
     databases: BTreeMap<String, (String, String)>,
 }
 
-/// What of a window the log does not tell: parts of names.
+/// Name fragments of the objects whose changes in a window the log does not record.
 type Untold = BTreeSet<&'static str>;
 
 struct World {
@@ -112,7 +113,8 @@ struct World {
     random: StdRng,
     number: u32,
     jobs: u64,
-    /// Databases that no layer has yet: one that is dropped before the next leaves no trace.
+    /// Databases that are in no layer yet. One that is dropped before the next layer leaves no
+    /// trace.
     young: BTreeSet<String>,
 }
 
@@ -144,7 +146,7 @@ async fn an_instant_is_what_was_or_is_refused_by_name() {
     }
 }
 
-/// The schema without what only a living chain has.
+/// Returns the schema without the objects that exist only while a chain is active.
 fn definitions(server: &Server, database: &str) -> String {
     let schema = schema_of(server, database);
     let lines = schema
@@ -191,7 +193,7 @@ impl World {
         Moment { at, databases }
     }
 
-    /// Does something; gives what of it the log does not tell.
+    /// Makes a change, and returns the objects for which the log does not record it.
     fn step(&mut self, is_untold: bool) -> &'static [&'static str] {
         self.number += 1;
         let number = self.number.to_string();
@@ -206,7 +208,7 @@ impl World {
                 .expect("some")
                 .replace("{n}", &number);
             println!("{database}: {sql}");
-            // What it changes may be gone by now.
+            // The object to change may have been dropped.
             let _ = self.server.try_psql(&database, &sql);
             return &[];
         }
@@ -234,9 +236,9 @@ impl World {
         }
     }
 
-    /// Takes a layer, and lets the log before it go, as jobs do.
+    /// Takes a layer and releases the log before it, as jobs do.
     async fn back_up(&mut self, store: &mut Store, history: bool) {
-        // One that is idle would keep a database from being dropped.
+        // An idle member would prevent a database from being dropped.
         let source = member(&self.server, "instants");
         store
             .backup(&source, HOLD, Target::Source, history, |_| {})
@@ -258,7 +260,7 @@ impl World {
         let mut windows: Vec<(Vec<Moment>, Untold)> = Vec::new();
         for _ in 0..LAYERS {
             let (mut moments, mut untold) = (Vec::new(), Untold::new());
-            // In every third window nothing happens that the log does not tell, and mostly one thing in the others.
+            // Every third window has no unlogged change. Most of the others have one.
             let count = [0, 0, 1, 1, 1, 2]
                 .choose(&mut self.random)
                 .copied()
@@ -274,7 +276,7 @@ impl World {
                     moments.push(self.moment());
                 }
             }
-            // Something of the next layer is no part of the last instant.
+            // A change from the next layer must not appear at the last instant.
             untold.extend(self.step(false));
             self.back_up(&mut store, true).await;
             windows.push((moments, untold));
@@ -320,7 +322,7 @@ impl World {
         }
     }
 
-    /// Restores everything; whether that was possible.
+    /// Restores everything, and returns whether that was possible.
     async fn restore_all(&mut self, layers: &Store, moment: &Moment, untold: &Untold) -> bool {
         let new = |old: &str| format!("then_{old}");
         let restore = self.restore_of(Target::Source, moment, new);
@@ -370,7 +372,7 @@ impl World {
         }
     }
 
-    /// Restores the tables that nothing happened to but what the log tells: that is always possible.
+    /// Restores the tables that had only logged changes, which is always possible.
     async fn restore_tables(&mut self, layers: &Store, moment: &Moment, untold: &Untold) {
         let Some((old, (rows, _))) = moment.databases.first_key_value() else {
             return;

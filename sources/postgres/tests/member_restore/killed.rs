@@ -1,4 +1,4 @@
-//! Restores that are stopped and gone on with.
+//! Restores that are stopped and resumed.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
@@ -27,7 +27,7 @@ async fn a_load_stopped_at_any_part_goes_on_and_loads_nothing_twice() {
     let name = format!("{database}_again");
     let restore = renamed(580, &database, &name, None);
     let mut stops = 0;
-    // Each life is another worker, and gets a little further.
+    // Each attempt is a new worker, and gets a little further.
     for stop_at in (1..).step_by(2) {
         let mut progress = LoadCounter {
             stop_at: Some(stop_at),
@@ -37,7 +37,7 @@ async fn a_load_stopped_at_any_part_goes_on_and_loads_nothing_twice() {
         let cut = std::time::Duration::from_millis(40 * stop_at);
         let load = store.load(&worker, &restore, &mut progress);
         let is_over = match stop_at % 4 {
-            // Dropped at some await.
+            // Drop the future at an arbitrary await point.
             1 => tokio::time::timeout(cut, load)
                 .await
                 .is_ok_and(|it| it.is_ok()),
@@ -107,7 +107,7 @@ async fn a_server_that_is_killed_while_it_is_restored_has_every_row_in_the_end()
     let mut progress = LoadCounter::default();
     let loaded = store.load(&worker, &restore, &mut progress).await;
     loaded.expect("loaded");
-    // The unlogged table is empty again.
+    // The crash empties the unlogged table.
     server.kill();
     server.launch();
     let mut crashed_at_last = false;
@@ -124,7 +124,7 @@ async fn a_server_that_is_killed_while_it_is_restored_has_every_row_in_the_end()
             Ok(_) => crashed_at_last = true,
             Err(fault) => {
                 assert_eq!(fault.code, ErrorCode::Unavailable, "{after} ms: {fault}");
-                // Without its marks the database is complete, whether or not it has its name.
+                // Once its marks are gone, the database is complete, even if it is not yet renamed.
                 let place = hidden(&server, 581, &[]);
                 crashed_at_last |= place.is_empty() || hidden(&server, 581, &[&place]) == place;
             }
@@ -144,7 +144,7 @@ async fn a_server_that_is_killed_while_it_is_restored_has_every_row_in_the_end()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_finished_restore_survives_a_crash_of_the_server() {
-    // Commits that nobody waits for stay in memory for long.
+    // Asynchronous commits stay in memory for a long time.
     let server = Server::start_alike(Options::default().set("wal_writer_delay", "10000"));
     let database = server.create_database("durable");
     server.psql(&database, TABLES);

@@ -1,4 +1,4 @@
-//! Types that go on between the layers, and extensions that are not what they were.
+//! Types that change between layers, and extensions that differ from the original.
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::LoggedSource;
@@ -8,7 +8,8 @@ use crate::history::log_end;
 use crate::store::Store;
 use crate::{contents, member, renamed, restorer, rows_of, schema_of};
 
-/// Labels that an enum gets between layers, before and after others, are there for the rows that have them; in a history as well.
+/// Enum labels added between layers, before or after existing ones, are restored for the rows that
+/// use them. This also holds for history.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn labels_that_come_between_layers_come_back() {
     let server = Server::shared();
@@ -38,7 +39,7 @@ async fn labels_that_come_between_layers_come_back() {
         sql(&format!(
             "UPDATE t SET m = 'new {number}', ms = ms || 'new {number}'::mood WHERE id % 5 = {number}; INSERT INTO t VALUES (100 + {number}, 'new {number}', NULL, 1)"
         ));
-        // A wider constraint of a domain, and values that it did not allow before.
+        // Widen a domain's constraint, and write values that it did not allow before.
         sql(&format!(
             "ALTER DOMAIN small DROP CONSTRAINT small_check; ALTER DOMAIN small ADD CONSTRAINT small_check CHECK (value < {number} * 1000); UPDATE t SET s = {number} * 900 WHERE id = 9"
         ));
@@ -65,7 +66,7 @@ async fn labels_that_come_between_layers_come_back() {
         .expect("restored");
     assert_eq!(contents(server, &database), contents(server, &end));
     assert_eq!(schema_of(server, &database), schema_of(server, &end));
-    // Which labels there were before the last one came is not known.
+    // The set of labels before the last one was added is unknown.
     let never = renamed(342, &database, "never", Some(before));
     let refused = altered.restore(&restorer(server), &never).await;
     let refused = refused.expect_err("another type");

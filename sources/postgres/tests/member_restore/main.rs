@@ -1,4 +1,4 @@
-//! Restores of layers that a member's own backups made.
+//! Restores of layers written by a member's own backups.
 
 mod chains;
 mod damaged;
@@ -27,7 +27,7 @@ use holdfast_postgres_testing::Server;
 use holdfast_types::{ByteCount, DatabaseName, JobId, Position, RestoreOptions, Target};
 use std::collections::BTreeMap;
 
-/// Small, so that tables have several parts.
+/// A small part size, so that tables have several parts.
 const PART: ByteCount = ByteCount(16 << 10);
 
 fn scratch() -> String {
@@ -35,7 +35,7 @@ fn scratch() -> String {
     directory.to_str().expect("UTF-8").to_owned()
 }
 
-/// One that reads tables of few rows in page ranges too.
+/// Creates a member that reads even small tables in page ranges.
 fn member(server: &Server, tag: &str) -> PostgresMember {
     let limits = Limits {
         small_relation: 0,
@@ -58,7 +58,7 @@ fn restorer(server: &Server) -> Restorer {
     )
 }
 
-/// One with the rights of another role than the superuser.
+/// Creates a restorer that uses a role other than the superuser.
 fn restorer_as(server: &Server, role: &str, database: &str) -> Restorer {
     let dsn = server.dsn_as(role, database);
     let dsn = dsn.parse().expect("a connection string");
@@ -69,7 +69,7 @@ fn restorer_as(server: &Server, role: &str, database: &str) -> Restorer {
     )
 }
 
-/// A restore of a database under another name.
+/// Returns a request to restore a database under another name.
 fn renamed(
     job: u64,
     from: &str,
@@ -91,7 +91,8 @@ fn renamed(
     }
 }
 
-/// What every table, sequence, materialized view and large object holds, by PostgreSQL's own text output.
+/// Returns the contents of every table, sequence, materialised view and large object, using
+/// PostgreSQL's text output.
 fn contents(server: &Server, database: &str) -> String {
     let mut text = rows_of(server, database);
     text += &server.psql(
@@ -104,7 +105,7 @@ fn contents(server: &Server, database: &str) -> String {
     text
 }
 
-/// What every table holds.
+/// Returns the contents of every table.
 fn rows_of(server: &Server, database: &str) -> String {
     let list = server.psql(
         database,
@@ -116,12 +117,13 @@ fn rows_of(server: &Server, database: &str) -> String {
     server.psql(database, &format!("{list} ORDER BY 1"))
 }
 
-/// The schema as pg_dump prints it, without the random line that keeps psql from obeying names.
+/// Returns the schema as pg_dump prints it, without the random line that protects psql from hostile
+/// names.
 fn schema_of(server: &Server, database: &str) -> String {
     schema_by(server.binaries(), server, database)
 }
 
-/// The schema as the pg_dump of a directory prints it.
+/// Returns the schema as printed by the pg_dump in `tools`.
 fn schema_by(tools: &std::path::Path, server: &Server, database: &str) -> String {
     let output = std::process::Command::new(tools.join("pg_dump"))
         .args(["--schema-only", "--encoding=UTF8", "--dbname"])
@@ -134,13 +136,13 @@ fn schema_by(tools: &std::path::Path, server: &Server, database: &str) -> String
     let kept: Vec<&str> = text
         .lines()
         .filter(|line| !line.starts_with("\\restrict ") && !line.starts_with("\\unrestrict "))
-        // Our own publications are there while the hold is.
+        // Our own publications exist as long as the hold does.
         .filter(|line| !line.contains("holdfast_"))
         .collect();
     kept.join("\n")
 }
 
-/// Databases and schemas that a restore hides.
+/// Lists a restore's hidden databases and schemas.
 fn hidden(server: &Server, job: u64, databases: &[&str]) -> String {
     let mut found = server.psql(
         "postgres",

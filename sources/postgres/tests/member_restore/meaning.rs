@@ -1,4 +1,4 @@
-//! Definitions whose text alone does not say what they mean, and functions that count on a search path.
+//! Definitions whose text alone is ambiguous, and functions that depend on a search path.
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedRestore, LoggedSource, Notes};
@@ -17,7 +17,7 @@ macro_rules! ordinary {
 
 fn make(server: &Server, (name, sql): (&str, &str)) -> String {
     for role in ["app", "app2", "dba"] {
-        // Another test may have made it.
+        // Another test may have created it.
         let _ = server.try_psql("postgres", &format!("CREATE ROLE {role} LOGIN"));
     }
     let database = server.create_database(name);
@@ -52,12 +52,12 @@ async fn definitions_mean_what_they_meant() {
         assert_eq!(contents(server, &database), contents(server, &name));
         let schema = schema_of(server, &name).replace(&name, &database);
         assert_eq!(schema_of(server, &database), schema);
-        // Nothing was left out on the way.
+        // Nothing was skipped.
         assert_eq!(restore.notes.take(), Vec::<String>::new(), "{database}");
     }
 }
 
-/// Every row is made, changed and read again by queries of tables that such functions are in the way of.
+/// Rows are inserted, changed and reread in tables whose queries such functions can break.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_on_a_function_that_needs_a_search_path_stops_no_incremental() {
     let server = Server::shared();
@@ -95,7 +95,7 @@ async fn an_index_on_a_function_that_needs_a_search_path_stops_no_incremental() 
     );
 }
 
-/// What a table needs beside it is found by its name, whatever its arguments are called.
+/// A table's dependencies are found by name, regardless of their argument names.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_comes_back_beside_functions_with_named_arguments() {
     let server = Server::shared();
@@ -135,7 +135,7 @@ async fn a_table_comes_back_beside_functions_with_named_arguments() {
         server.psql(&database, &sql)
     };
     assert_eq!(checks("t"), checks("t2"));
-    // It refuses the same, in letters of either case.
+    // The restored table rejects the same values, in either letter case.
     let refused = server.try_psql(&database, "INSERT INTO t2 VALUES (99, 'none')");
     assert!(refused.expect_err("a check").contains("t_e_check"));
 }

@@ -1,4 +1,4 @@
-//! Layers that a compaction made of others restore as these do.
+//! A compacted layer restores to the same result as its inputs.
 
 use holdfast_postgres::member::{Limits, PostgresMember};
 use holdfast_postgres_testing::Server;
@@ -9,7 +9,8 @@ use crate::chains::{TABLES, change};
 use crate::store::Store;
 use crate::{contents, member, member_with, renamed, restorer, schema_of};
 
-/// What each layer's window begins with, beside changes of rows: tables that come, go, are rewritten, emptied or loose, and what is no table.
+/// The statements that start each layer's window, in addition to row changes. They create, drop,
+/// rewrite and truncate tables, and change tables without a key and objects other than tables.
 const WINDOWS: [&str; 4] = [
     "CREATE TABLE young (id integer PRIMARY KEY, v text);
      INSERT INTO young SELECT n, md5(n::text) FROM generate_series(1, 300) AS n;
@@ -59,7 +60,7 @@ async fn merge_all(server: &'static Server, source: PostgresMember, job: u64) {
     }
     source.release(HoldId(7)).await.expect("released");
     let truth = (contents(server, &database), schema_of(server, &database));
-    // Which layers become one; a merged layer is merged again like any other.
+    // The ranges of layers to merge. A merged layer can be merged again like any other.
     for (number, merged) in [&[1..=4][..], &[1..=2], &[2..=3], &[3..=4], &[2..=3, 1..=2]]
         .into_iter()
         .enumerate()

@@ -1,4 +1,4 @@
-//! Into a newer major version.
+//! Restores into a newer major version.
 
 use holdfast_postgres::member::restore::Restorer;
 use holdfast_postgres::member::{Limits, PostgresMember, ScratchDirs};
@@ -38,7 +38,8 @@ async fn every_kind_of_object_goes_from_15_to_18() {
         .await
         .expect("restored");
     assert_eq!(contents(old, &database), contents(&new, &name));
-    // The new server prints some definitions in its own way: what psql makes of the old schema there is the measure.
+    // The new server prints some definitions differently, so the reference is the old schema as
+    // loaded there by psql.
     let reference = new.create_database("reference");
     new.psql(&reference, &crate::schema_of(old, &database));
     assert_eq!(
@@ -47,13 +48,14 @@ async fn every_kind_of_object_goes_from_15_to_18() {
     );
 }
 
-/// Version 19 raises `wal_level` by itself, has new columns in its catalogs, and versions of composite types among the options of columns.
+/// Version 19 raises `wal_level` automatically, has new catalog columns, and keeps versions of
+/// composite types in column options.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_object_goes_from_19_to_19() {
     let server = Server::start_alike(Options::of(Version::V19).set("wal_level", "replica"));
     let twin = Server::start_alike(Options::of(Version::V18));
     let database = make_everything(&server);
-    // The extension has one function less there, and so took one number less.
+    // The extension has one function fewer there, and so used one OID fewer.
     let fdw = "CREATE EXTENSION IF NOT EXISTS postgres_fdw;";
     let statements = EVERYTHING.replace(fdw, &format!("{fdw} SELECT lo_unlink(lo_create(0));"));
     let other = make(&twin, &statements);
@@ -94,7 +96,8 @@ async fn every_kind_of_object_goes_from_19_to_19() {
     );
 }
 
-/// Functions that look for names under the search path of whoever runs them, in a view, an operator and an aggregate.
+/// Functions that resolve names under the caller's search path, used in a view, an operator and an
+/// aggregate.
 const FILLED: &str = "
 CREATE SCHEMA app; CREATE SCHEMA tools; CREATE TABLE app.rates (n int PRIMARY KEY, rate int); INSERT INTO app.rates SELECT n, n * 2 FROM generate_series(1, 5) n;
 CREATE FUNCTION tools.rate(int) RETURNS int LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT r.rate FROM rates r WHERE r.n = $1); END';
@@ -106,7 +109,7 @@ CREATE AGGREGATE tools.total(int) (SFUNC = tools.add, STYPE = int, INITCOND = 0)
 CREATE VIEW app.seen AS SELECT n, tools.twice(n) AS twice FROM app.rates;
 CREATE MATERIALIZED VIEW app.filled AS SELECT s.*, (SELECT tools.total(n) FROM app.rates) AS total, s.n OPERATOR(tools.~~~) 2 AS alike FROM app.seen s";
 
-/// Since version 17 a server fills materialized views without a search path.
+/// Since version 17, the server refreshes materialised views without a search path.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn materialized_views_whose_functions_need_a_search_path_are_filled() {
     let old = Server::shared();
@@ -120,7 +123,7 @@ async fn materialized_views_whose_functions_need_a_search_path_are_filled() {
         tools: Some(tools.to_str().expect("UTF-8").to_owned()),
         ..Limits::default()
     };
-    // First from a server that fills them with one, and then from one that does not.
+    // Back up first from a server that refreshes with a search path, then from one that does not.
     let again = format!("{database}_again");
     for (hold, server, from, to) in [(65, old, &database, &again), (66, &new, &again, &database)] {
         let source = crate::member_with(server, &format!("filled{hold}"), limits.clone());

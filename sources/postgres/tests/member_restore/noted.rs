@@ -1,4 +1,4 @@
-//! What a restore says of itself to whoever asked for it.
+//! The notes that a restore reports to its caller.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{LoggedSource, StepProgress};
@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::store::{LoadCounter, Store};
 use crate::{member, renamed, restorer};
 
-/// An index that is not ready, and stops late in its table, while a file is there; a key that the rows do not satisfy; rights and a tablespace that will be
-/// gone.
+/// An index whose build stalls late in its table while a gate file exists, a key that the rows
+/// violate, and privileges and a tablespace that will be missing.
 const SOURCE: &str = "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int PRIMARY KEY, parent int CONSTRAINT child_parent REFERENCES parent);
     SET session_replication_role = replica; INSERT INTO child SELECT n, 1 FROM generate_series(1, 100000) AS n; RESET session_replication_role;
     CREATE FUNCTION waits(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
@@ -73,7 +73,8 @@ async fn differences_are_noted_and_phases_are_shown() {
         loop {
             let step = restore.steps.look().0.unwrap_or_default();
             let is_held = step.now.iter().any(|name| name.contains("gated"));
-            // Two indexes count as the large table each, and how far this one is the server tells.
+            // Each of two indexes counts as the size of the large table. The server reports the
+            // progress of this one.
             let is_shown = step.bytes_done * 10 > step.bytes_total * 6;
             if is_held && is_shown && step.done + 1 == step.total {
                 server.psql(
@@ -104,7 +105,7 @@ async fn differences_are_noted_and_phases_are_shown() {
     );
     assert_eq!(restore.steps.look().0, None);
 
-    // Once more from the beginning: the same words.
+    // A second restore from scratch produces the same notes.
     let again = renamed(911, &database, "again_2", None);
     store.restore(&restorer, &again).await.expect("restored");
     let same: Vec<String> = again.notes.take();

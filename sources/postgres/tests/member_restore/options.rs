@@ -1,4 +1,4 @@
-//! What the options of a restore make of objects, each with what happens without it.
+//! The effect of each restore option, compared with a restore without it.
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::{CheckLevel, LoggedRestore, LoggedSource, MemberCheck};
@@ -20,7 +20,7 @@ fn with(restore: LoggedRestore, options: RestoreOptions) -> LoggedRestore {
     LoggedRestore { options, ..restore }
 }
 
-/// What a dry run says of an object.
+/// Returns a dry run's finding for an object.
 fn said<'a>(check: &'a MemberCheck, object: &str) -> (CheckLevel, &'a str) {
     let mut findings = check.findings.iter();
     let found = findings.find(|finding| finding.object.ends_with(object));
@@ -79,7 +79,7 @@ async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles()
     let options = RestoreOptions::default;
     let worker = restorer(server);
 
-    // Everything belongs to whoever restores, though the owners are there.
+    // The restoring role owns everything, although the original owners exist.
     let name = format!("{database}_mine");
     let mine = RestoreOptions {
         owners: false,
@@ -107,7 +107,7 @@ async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles()
         &database,
         &format!("REASSIGN OWNED BY \"{lost}\" TO postgres; DROP OWNED BY \"{lost}\"; DROP USER MAPPING IF EXISTS FOR \"{lost}\" SERVER elsewhere; DROP ROLE \"{lost}\""),
     );
-    // Refused, with all that stands against it, and nothing is made.
+    // The restore is rejected with all blocking findings, and creates nothing.
     let restore = renamed(2001, &database, &name, None);
     let fault = worker.begin(&restore, &store).await.expect_err("no owner");
     for object in [
@@ -127,7 +127,7 @@ async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles()
     assert_eq!(hidden(server, 2001, &[]), "");
     let check = worker.check(&restore, &store).await.expect("looked at");
     assert_eq!(said(&check, "table s.t").0, CheckLevel::Blocks);
-    // Without owners what names a missing role still stands in the way.
+    // Even without owners, objects that refer to a missing role block the restore.
     let restore = with(restore, mine);
     let check = worker.check(&restore, &store).await.expect("looked at");
     let blocking: Vec<_> = check.blocking().map(|it| it.object.as_str()).collect();
@@ -233,7 +233,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
         )
     };
 
-    // Refused by dry run and beginning alike, naming the sequence.
+    // Both the dry run and `begin` reject it and name the sequence.
     let other = server.create_database("borrowed1");
     let restore = tables(2100, &other, &["borrower"], plain);
     let check = worker.check(&restore, &store).await.expect("looked at");
@@ -247,7 +247,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
     assert!(fault.message.contains("lender_id_seq"), "{fault}");
     assert_eq!(hidden(server, 2100, &[&other]), "");
 
-    // Without its owner; and both sequences go on where they were.
+    // The sequence is restored without its owning column. Both sequences keep their values.
     let restore = tables(2101, &other, &["borrower"], unowned);
     let check = worker.check(&restore, &store).await.expect("looked at");
     let (level, what) = said(&check, "sequence public.lender_id_seq");
@@ -269,7 +269,8 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
         "no number is given out twice"
     );
 
-    // The default is left out, of the sequence of another table and of one that is out of reach; others stay.
+    // Defaults are dropped if they use another table's sequence or an unavailable one. Other
+    // defaults remain.
     let other = server.create_database("borrowed2");
     let all = ["borrower", "distant", "ticketed"];
     let restore = tables(2102, &other, &all, unowned);
@@ -293,7 +294,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
     let domain = "SELECT typname, typdefault IS NULL FROM pg_type WHERE typname = 'ticket'";
     assert_eq!(server.psql(&other, domain), "ticket|t");
 
-    // Where the sequences are they are used, whatever the options say.
+    // Existing sequences are used regardless of the options.
     server.psql(&database, "DROP TABLE borrower, distant, ticketed");
     let restore = tables(2104, &database, &all, plain);
     let check = worker.check(&restore, &store).await.expect("looked at");
@@ -322,7 +323,7 @@ async fn rows_are_verified_and_written_nowhere() {
     };
     let name = format!("{database}_v");
     let restore = with(renamed(2200, &database, &name, None), verify);
-    // Stopped in the middle, by one worker, and gone on with by another: what was read is not read again.
+    // One worker stops part way and another resumes without rereading anything.
     let mut progress = LoadCounter {
         stop_at: Some(3),
         ..LoadCounter::default()
@@ -342,7 +343,7 @@ async fn rows_are_verified_and_written_nowhere() {
          (SELECT count(*) FROM pg_largeobject_metadata)";
     assert_eq!(server.psql(&name, counts), "0|0|0|0");
 
-    // Without the option nothing is read, so that what is lost is not noticed; with it, it is.
+    // Lost rows are detected only with the option, because nothing is read without it.
     store.lose_rows(0);
     let plain = RestoreOptions {
         verify_data: false,

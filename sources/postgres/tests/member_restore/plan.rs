@@ -1,4 +1,5 @@
-//! Plans: what a dry run says is what the restore says, and a refused one makes nothing.
+//! Restore plans. A dry run reports the same as the restore, and a rejected restore creates
+//! nothing.
 
 use holdfast_postgres::member::restore::Restorer;
 use holdfast_postgres_testing::{Options, Server};
@@ -32,7 +33,7 @@ fn blocking(check: &MemberCheck) -> Vec<String> {
     check.blocking().map(|it| it.object.clone()).collect()
 }
 
-/// Everything that a restore can make on a server.
+/// Lists everything that a restore can create on a server.
 fn everything(server: &Server, databases: &[&str]) -> String {
     let mut text = server.psql(
         "postgres",
@@ -49,7 +50,8 @@ fn everything(server: &Server, databases: &[&str]) -> String {
     text
 }
 
-/// Looks, begins, and compares: both refuse the same, and nothing is made.
+/// Checks that the dry run and `begin` reject a restore for the same reasons, and that nothing is
+/// created.
 async fn refused(
     server: &Server,
     store: &Store,
@@ -67,7 +69,7 @@ async fn refused(
         assert!(object.ends_with(expected), "{objects:?}: {expected}");
     }
     let fault = worker.begin(restore, store).await.expect_err("refused");
-    // What is wrong with the request itself is said before the target is looked at.
+    // Errors in the request itself are reported before the target is examined.
     let named = findings.iter().map(|it| match it.object.as_str() {
         "the backup" => it.what.clone(),
         object => format!("{object}: {}", it.what),
@@ -90,7 +92,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     let database = server.create_database("survey");
     let other = server.create_database("survey_other");
     server.psql(&database, SHOP);
-    // An empty database would make room for a whole one.
+    // An empty database would be replaced by the restored one.
     server.psql(&other, "CREATE SCHEMA theirs");
     let source = member(server, "survey1");
     let mut store = Store::default();
@@ -126,7 +128,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
         &["the backup"],
     )
     .await;
-    // Tables: a name that is taken, one that two of them get, and what is missing there.
+    // Tables: a name that is taken, a name given to two tables, and missing dependencies.
     check(
         &tables(&["app.customers"], &database, plain),
         &["table app.customers"],
@@ -145,7 +147,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
         &[&nowhere],
     )
     .await;
-    // A partition alone would show its rows in no table, or in another.
+    // A partition restored alone would belong to no table, or to the wrong one.
     let into = format!("database {other}");
     check(&tables(&["app.early"], &other, plain), &[&into]).await;
     let orders = tables(&["app.orders"], &other, plain);
@@ -155,12 +157,13 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
         "foreign key app.orders orders_customer_fkey",
     ];
     check(&orders, &lacking).await;
-    // Each remedy takes its own away, and in the end the restore does what the dry run says.
+    // Each remedy removes its own finding. In the end the restore does what the dry run predicts.
     let skipping = RestoreOptions {
         skip_missing_foreign_keys: true,
         ..plain
     };
-    // Partitions come with their table, and what only the customers need is not needed any more.
+    // Partitions come with their table. Dependencies of the customers table alone are no longer
+    // needed.
     let orders = tables(&["app.orders", "app.days"], &other, skipping);
     check(&orders, &["type kinds.colour"]).await;
     server.psql(
@@ -204,7 +207,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
         ),
         "2|1"
     );
-    // A dry run of another restore is not taken for this one, nor this one's plan for it.
+    // Dry runs of different restores do not share results or plans.
     let fine = renamed(0, &database, &format!("{database}_a"), None);
     let found = worker.check(&fine, &store).await.expect("looked at");
     assert!(found.findings[0].object.ends_with("_a"), "{found:#?}");
@@ -218,7 +221,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     );
 }
 
-/// A server has room for more locks than its settings promise.
+/// A server can hold more locks than its settings guarantee.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_tables_than_promised_locks_are_told_of_and_restored() {
     let server = Server::shared();
@@ -232,7 +235,7 @@ async fn more_tables_than_promised_locks_are_told_of_and_restored() {
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 33, target, false, |_| {}).await;
     source.release(HoldId(33)).await.expect("released");
-    // 10 for each of 25.
+    // 10 locks for each of 25 processes.
     let few = Options::default()
         .set("max_locks_per_transaction", "10")
         .set("max_connections", "20")
@@ -258,7 +261,7 @@ async fn more_tables_than_promised_locks_are_told_of_and_restored() {
     assert_eq!(few.psql(&other, tables), "255");
 }
 
-/// Looks, restores, and compares: what the one calls missing are the problems of the other.
+/// Checks that the objects a dry run reports as missing are the problems of the real restore.
 async fn same_problems(
     worker: &Restorer,
     store: &Store,
@@ -295,7 +298,7 @@ async fn a_dry_run_names_the_problems_that_the_restore_then_has() {
     let server = Server::start(Options::default());
     server.psql("postgres", "CREATE ROLE weak LOGIN CREATEDB");
     let database = server.create_database("troubled");
-    // An extension that no server has, and what only a superuser may make or set.
+    // An extension that no server has, and objects and settings that require a superuser.
     server.psql(
         &database,
         &format!(
@@ -329,7 +332,7 @@ async fn a_dry_run_names_the_problems_that_the_restore_then_has() {
     ];
     same_problems(&weak, &store, &whole, &expected).await;
     assert_eq!(server.psql(&name, "SHOW work_mem"), "8MB");
-    // A strict restore makes nothing if anything will be missing.
+    // A strict restore creates nothing if anything would be missing.
     let strict = LoggedRestore {
         job: JobId(3201),
         databases: BTreeMap::from([(database.clone(), format!("{database}_strictly"))]),
@@ -339,7 +342,7 @@ async fn a_dry_run_names_the_problems_that_the_restore_then_has() {
     weak.begin(&strict, &store).await.expect_err("refused");
     assert_eq!(hidden(&server, 3201, &[]), "");
 
-    // One table, whose policy names another one.
+    // A single table whose policy refers to another table.
     let other = server.create_database("other");
     let one = LoggedRestore {
         target: Target::Tables(vec![table(&database, "public.a")]),
@@ -376,7 +379,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
         ..renamed(3100, "", "", None)
     };
     let new = Server::start(Options::default());
-    // What every new database of the server has is nobody's, unless there are rows in it.
+    // Objects from the template do not count as user data, unless they contain rows.
     new.psql("template1", "CREATE TABLE theirs (v int)");
     new.psql(
         "postgres",
@@ -395,7 +398,8 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
     assert_eq!(level("tablespace fast"), Some(CheckLevel::Handled));
     assert_eq!(level("database survey_shop"), Some(CheckLevel::Fine));
     assert_eq!(level("database postgres"), Some(CheckLevel::Handled));
-    // Who may not make roles hears it from the server, and nothing is left of the trial.
+    // A role that may not create roles gets the server's error, and the trial leaves nothing
+    // behind.
     new.psql("postgres", "CREATE ROLE poor LOGIN CREATEDB");
     let found = restorer_as(&new, "poor", "postgres")
         .check(&whole, &store)
@@ -407,7 +411,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
     assert!(role.what.contains("permission denied"), "{role:?}");
     let made = "SELECT count(*) FROM pg_roles WHERE rolname = 'survey_app'";
     assert_eq!(new.psql("postgres", made), "0");
-    // One that must have no problem is refused at once, not when its rows are there.
+    // A strict restore is rejected immediately, not after loading its rows.
     let strict = LoggedRestore {
         job: JobId(3099),
         notes: Notes::strict(),
@@ -418,7 +422,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
     let taken = "there is a database postgres already";
     assert!(fault.message.contains(taken), "{fault}");
     assert_eq!(new.psql("postgres", made), "0");
-    // The one that holds something stays, and the restored one is beside it.
+    // The non-empty database remains, and the restored one is created next to it.
     store.restore(&worker, &whole).await.expect("restored");
     let spare = "postgres_restored_3100";
     assert_eq!(new.psql(spare, "SELECT count(*) FROM here"), "1");
@@ -427,7 +431,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
     assert!(notes.contains(spare), "{notes}");
     let twice = "database postgres: database postgres";
     assert!(!notes.contains(twice), "{notes}");
-    // An empty one makes room.
+    // An empty database is replaced.
     new.psql("template1", "DROP TABLE theirs");
     new.psql("postgres", "DROP TABLE theirs");
     for made in [
@@ -446,7 +450,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
     new.psql("postgres", "DROP TABLE here");
     new.psql("template1", "DROP DATABASE survey_shop");
 
-    // Without anything in it the database is passed over; the tablespace that comes along holds what it held.
+    // An empty database is skipped. The restored tablespace keeps its contents.
     old.psql("postgres", "DROP TABLE here");
     let mut store = Store::default();
     store

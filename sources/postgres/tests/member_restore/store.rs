@@ -1,4 +1,4 @@
-//! A collection in memory, and what drives a source as jobs do.
+//! An in-memory collection, and a driver that calls a source as jobs do.
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -41,12 +41,12 @@ pub(crate) struct Layer {
 #[derive(Default, Clone)]
 pub(crate) struct Store(pub(crate) Vec<Layer>);
 
-/// What was written and does not count yet.
+/// Objects that are written but not yet committed.
 type Pending = Arc<Mutex<Vec<(String, Object)>>>;
 
-/// Writes objects of rows, beside others.
+/// Writes row objects, in parallel with other writers.
 struct MemoryTupleWriter {
-    /// Objects of the layer before.
+    /// The number of objects that the layer already had.
     before: usize,
     pending: Pending,
     tuples: BytesMut,
@@ -87,7 +87,7 @@ impl TupleWriter for MemoryTupleWriter {
     }
 }
 
-/// Where a span writes to.
+/// The destination of a span's writes.
 struct Span<'a> {
     layer: &'a mut Layer,
     relation: RelationId,
@@ -173,7 +173,7 @@ impl LayerWriter for Span<'_> {
     }
 }
 
-/// Cuts tuples into rows.
+/// Splits a run of tuples into rows.
 fn cut(bytes: &Bytes) -> Vec<Range<usize>> {
     let (mut rows, mut at) = (Vec::new(), 0);
     while at < bytes.len() {
@@ -256,7 +256,7 @@ impl LayerReader for Store {
 }
 
 impl Store {
-    /// Takes a backup onto the chain; `during` runs before each span.
+    /// Appends a backup to the chain. `during` runs before each span.
     pub(crate) async fn backup(
         &mut self,
         member: &PostgresMember,
@@ -319,7 +319,7 @@ impl Store {
         self.0.push(layer);
     }
 
-    /// The chain with some of its layers merged into one.
+    /// Returns the chain with some of its layers merged into one.
     pub(crate) async fn merge(
         &self,
         member: &PostgresMember,
@@ -371,7 +371,7 @@ impl Store {
         Ok(sum)
     }
 
-    /// Loads all rows, the last spans first; gives how many.
+    /// Loads all rows, starting with the last spans, and returns the count.
     pub(crate) async fn load(
         &self,
         restorer: &Restorer,
@@ -397,7 +397,7 @@ impl Store {
     }
 }
 
-/// Counts what was loaded, and stops a load at a step.
+/// Counts loaded rows, and can stop a load at a given step.
 #[derive(Default)]
 pub(crate) struct LoadCounter {
     pub(crate) rows: u64,
@@ -436,7 +436,8 @@ impl LoadProgress for LoadCounter {
 }
 
 impl Store {
-    /// Loses the last row of each object of a layer's relations, as damage would that no digest tells of.
+    /// Drops the last row of each relation object in a layer. This simulates damage that no digest
+    /// detects.
     pub(crate) fn lose_rows(&mut self, layer: usize) {
         for object in self.0[layer].objects.values_mut() {
             if let Object::Tuples(bytes) = object {

@@ -1,4 +1,4 @@
-//! Single tables.
+//! Restores of individual tables.
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedRestore, LoggedSource, Notes, Steps};
@@ -72,7 +72,7 @@ async fn tables_come_back_beside_the_living_ones_under_new_names() {
         notes: Notes::default(),
         steps: Steps::default(),
     };
-    // A first try is thrown away in the middle, and leaves nothing.
+    // A first attempt is discarded part way, and leaves nothing behind.
     let mut progress = LoadCounter {
         stop_at: Some(5),
         ..LoadCounter::default()
@@ -157,7 +157,7 @@ async fn a_partitioned_table_brings_its_partitions() {
         .expect("restored");
     let truth = sum_of(server, &database, "whole");
     assert_eq!(sum_of(server, &other, "whole"), truth);
-    // Under another name and in another schema they follow it.
+    // They follow the table to another name and schema.
     let moved = LoggedRestore {
         job: JobId(591),
         tables: BTreeMap::from([(
@@ -263,7 +263,7 @@ async fn all_tables_of_a_schema_go_into_another_schema_and_another_database() {
         notes: Notes::default(),
         steps: Steps::default(),
     };
-    // Beside themselves, one of them under a name of its own.
+    // Restore next to the originals, renaming one table.
     let beside = restore(
         610,
         &[
@@ -276,11 +276,11 @@ async fn all_tables_of_a_schema_go_into_another_schema_and_another_database() {
     store.restore(&worker, &beside).await.expect("restored");
     server.psql(&database, "ALTER TABLE old.later RENAME TO late");
     assert_eq!(sums(&database, "old"), truth);
-    // Into another database, as they are.
+    // Restore into another database under the same names.
     let elsewhere = restore(611, &[("app.*", table(&other, "*"))], true);
     store.restore(&worker, &elsewhere).await.expect("restored");
     assert_eq!(sums(&other, "app"), truth);
-    // Into a database that is made for them, with nothing of the other schema.
+    // Restore into a new database, without anything from the other schema.
     let made = restore(612, &[], false);
     store.restore(&worker, &made).await.expect("restored");
     let name = format!("{database}_new");
@@ -411,7 +411,7 @@ async fn tables_get_free_names_together_with_their_partitions() {
     store.backup(&source, 6, target, false, |_| {}).await;
     source.release(HoldId(6)).await.expect("released");
     let names = ["public.days", "public.notes"].map(|name| table(&database, name));
-    // Whatever has the name takes it, be it a view.
+    // Any object makes a name taken, even a view.
     let endings = ["", "_then", "_old"].map(str::to_owned);
     let taken = source.taken_endings(&names, &endings).await;
     assert_eq!(taken.expect("looked at"), ["", "_then"]);

@@ -1,4 +1,4 @@
-//! Small tables are loaded many in one transaction, each exactly once.
+//! Many small tables are loaded in one transaction, each exactly once.
 
 use holdfast_postgres::member::Limits;
 use holdfast_postgres::member::catalog::DatabaseCatalog;
@@ -9,7 +9,7 @@ use holdfast_types::{ErrorCode, HoldId, KeyRange, Lsn, Position, Relation, Table
 use crate::store::{LoadCounter, Store};
 use crate::{contents, member_with, renamed, restorer};
 
-/// More tables than go into one transaction, some of which are loaded by themselves.
+/// More tables than fit into one transaction. Some of them are loaded individually.
 const TABLES: &str = "
 DO $$ BEGIN FOR i IN 1..200 LOOP
   EXECUTE format('CREATE TABLE t%s (id int PRIMARY KEY, v text, at timestamptz DEFAULT ''2026-01-01'')', i);
@@ -49,7 +49,7 @@ async fn workers_and_the_server_are_killed_and_every_row_is_there_once() {
             stop_at: Some(stop_at),
             ..LoadCounter::default()
         };
-        // Each life is another worker.
+        // Each attempt is a new worker.
         match store
             .load(&restorer(&server), &restore, &mut progress)
             .await
@@ -68,7 +68,7 @@ async fn workers_and_the_server_are_killed_and_every_row_is_there_once() {
     worker.finish(&restore, &store).await.expect("finished");
     assert_eq!(contents(&server, &name), truth);
 
-    // The first layer alone, in one go.
+    // Restore only the first layer, without interruption.
     let older = Store(store.0[..1].to_vec());
     let name = format!("{database}_older");
     let restore = renamed(702, &database, &name, None);
@@ -76,7 +76,7 @@ async fn workers_and_the_server_are_killed_and_every_row_is_there_once() {
     restored.expect("restored");
     assert_eq!(contents(&server, &name), first);
 
-    // A version without groups loaded some of them by themselves, and this one goes on.
+    // A release without batching loaded some tables individually, and this one resumes the restore.
     let name = format!("{database}_apart");
     let restore = renamed(704, &database, &name, None);
     let worker = restorer(&server);
@@ -102,7 +102,8 @@ async fn workers_and_the_server_are_killed_and_every_row_is_there_once() {
     assert_eq!(contents(&server, &name), first);
 }
 
-/// Among many plain tables: an index that the server refuses to build again, and functions that count on a search path, in an index and in a check.
+/// Many plain tables, plus an index that the server refuses to rebuild, and functions in an index
+/// and a check that depend on a search path.
 const PARTICULAR: &str = "
 DO $$ BEGIN FOR i IN 1..70 LOOP
   EXECUTE format('CREATE TABLE t%s (id int PRIMARY KEY, v int UNIQUE)', i);

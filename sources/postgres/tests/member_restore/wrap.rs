@@ -1,4 +1,4 @@
-//! Transaction numbers have 32 bits, and begin again.
+//! Wraparound of the 32-bit transaction IDs.
 
 use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_source::LoggedSource;
@@ -10,13 +10,14 @@ use crate::chains::{TABLES, change};
 use crate::store::Store;
 use crate::{contents, member, renamed, restorer};
 
-/// Transactions in a file of `pg_xact`: four in a byte, 8192 bytes in a page, 32 pages.
+/// Transactions per `pg_xact` file: four per byte, 8192 bytes per page, 32 pages.
 const PER_FILE: u64 = 4 * 8192 * 32;
 
-/// Where numbers begin again.
+/// The point at which transaction IDs wrap around.
 const WRAP: u64 = 1 << 32;
 
-/// Freezes everything, and lets the server go on with another number. No more than 2^31 are passed over at once.
+/// Freezes everything and advances the server's next transaction ID. One call can skip at most 2^31
+/// IDs.
 fn jump(server: &Server, to: u64) {
     let dsn = server.dsn("postgres");
     for database in ["postgres", "template1", "template0"] {
@@ -30,7 +31,7 @@ fn jump(server: &Server, to: u64) {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{error}");
     server.stop();
-    // What the numbers before it became is not asked for, but the file must be there.
+    // The status of earlier IDs is never read, but the file must exist.
     let file = format!("pg_xact/{:04X}", to / PER_FILE);
     server.put_file(
         &file,
@@ -56,7 +57,7 @@ async fn a_chain_across_the_end_of_transaction_numbers() {
     let source = member(server, "wrap");
     let mut store = Store::default();
     let target = || Target::Databases(vec![database.clone()]);
-    // A writer from before the wrap, that ends behind it: the hold waits for it.
+    // The hold waits for a writer that starts before the wraparound and ends after it.
     let writer = connect(server, &database).await;
     let begin = "BEGIN; UPDATE plain SET n = -5 WHERE id BETWEEN 100 AND 110";
     writer.batch_execute(begin).await.expect("begun");
@@ -103,7 +104,7 @@ async fn a_chain_across_the_end_of_transaction_numbers() {
     }
 }
 
-/// A window of changes that has transactions of both sides, in both orders of their numbers.
+/// A window contains transactions from both sides of the wraparound, in both ID orders.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incremental_across_the_end_of_transaction_numbers() {
     let server: &'static Server = Box::leak(Box::new(Server::start_alike(Options::default())));

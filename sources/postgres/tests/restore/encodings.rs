@@ -1,4 +1,4 @@
-//! Texts are never converted, whatever the database's encoding is.
+//! Text is never converted, whatever the database's encoding.
 
 use crate::support::{Backup, Watch, dsn, restore_of, run, schema_text, session, sums};
 use holdfast_env::Env;
@@ -77,7 +77,7 @@ async fn the_schema_is_as_of_the_snapshot() {
         names.contains(&"before") && !names.contains(&"later"),
         "{names:?}"
     );
-    // A table that somebody holds is not waited for without end, and is named.
+    // The wait for a locked table times out, and the error names the table.
     let locker = session(server, &database).await;
     locker
         .execute("BEGIN; LOCK TABLE public.before IN ACCESS EXCLUSIVE MODE")
@@ -93,7 +93,8 @@ async fn the_schema_is_as_of_the_snapshot() {
     assert!(fault.message.contains("before"), "{fault}");
 }
 
-/// pg_dump 15 is told by arguments, and 18 by its standard input, where names are written in another way.
+/// pg_dump 15 takes exclusions as arguments. Version 18 takes them on standard input, with
+/// different escaping.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_version_of_pg_dump_leaves_out_exactly_what_is_named() {
     let server = Server::shared();

@@ -23,7 +23,7 @@ async fn roles_memberships_and_tablespaces_come_back() {
         .expect("globals");
     assert!(globals.passwords);
     assert!(!format!("{globals:?}").contains("SCRAM"));
-    // A directory cannot be shared by two servers: as in-place tablespace it has none.
+    // Two servers cannot share a directory, and an in-place tablespace needs none.
     globals
         .tablespaces
         .iter_mut()

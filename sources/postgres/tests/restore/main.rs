@@ -1,4 +1,5 @@
-//! Restores of real databases: every object kind, killed at every step, single tables, into newer servers.
+//! Restores of real databases: every object kind, kills at every step, individual tables, and newer
+//! servers.
 
 mod encodings;
 mod globals;

@@ -1,4 +1,4 @@
-//! Into a newer major version.
+//! Restores into a newer major version.
 
 use crate::support::{
     Backup, Watch, contents, make_everything, restore_of, run, schema_text, sums,
@@ -26,7 +26,7 @@ async fn a_database_of_15_comes_back_on_18() {
         .expect("globals");
     let session = crate::support::session(new, "postgres").await;
     for statement in globals.statements(&["postgres".to_owned()].into(), &[].into(), 18) {
-        // The test beside this one makes some of the roles too.
+        // The other test in this file also creates some of the roles.
         match session.execute(&statement.sql).await {
             Err(fault) if fault.code == ErrorCode::AlreadyExists => {}
             outcome => outcome.expect(&statement.name),
@@ -39,7 +39,8 @@ async fn a_database_of_15_comes_back_on_18() {
         .expect("restored");
     assert_eq!(watch.warnings(), Vec::<String>::new());
     assert_eq!(contents(old, &database), contents(new, &name));
-    // The new server prints views and not-null constraints in its own way: what psql makes of the old schema is the measure.
+    // The new server prints views and not-null constraints differently, so the reference is the old
+    // schema as loaded there by psql.
     let tools = holdfast_postgres_testing::client_tools_18();
     let reference = new.create_database("reference");
     new.psql(
@@ -53,7 +54,7 @@ async fn a_database_of_15_comes_back_on_18() {
     );
 }
 
-/// What 18 has and 15 had not, in an archive of the newest format.
+/// Features that version 18 has and 15 lacks, in an archive of the newest format.
 const NEW_THINGS: &str = "
     CREATE TABLE app.virtual (id integer PRIMARY KEY, half integer GENERATED ALWAYS AS (id / 2) VIRTUAL, s text UNIQUE NULLS NOT DISTINCT);
     INSERT INTO app.virtual VALUES (1, DEFAULT, NULL), (8, DEFAULT, 'x');
@@ -102,7 +103,7 @@ async fn a_database_of_18_comes_back_on_18_and_19() {
     for role in ["hf_owner", "hf_reader", "\"hf Odd\"\"Role\""] {
         next.psql("postgres", &format!("CREATE ROLE {role}"));
     }
-    // A kind of object that this program does not know, with an owner, and one without.
+    // Object kinds unknown to this program, one with an owner and one without.
     let mut backup = backup;
     for (id, drop) in [
         (1_000_000, "FUNCTION app.new_kind()"),

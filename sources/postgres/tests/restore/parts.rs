@@ -1,4 +1,4 @@
-//! Parts are loaded exactly once, whatever happens between.
+//! Parts are loaded exactly once, despite any interruption.
 
 use crate::support::{Backup, Table, Watch, restore_of, run, session, stream_of, target};
 use futures::{StreamExt, stream};
@@ -7,7 +7,7 @@ use holdfast_postgres::sequences::{self, SequenceMode};
 use holdfast_postgres_testing::Server;
 use holdfast_types::{ErrorCode, Fault, JobId};
 
-/// A hidden database with one empty table, and rows for it.
+/// Creates a hidden database with one empty table, and rows to load into it.
 async fn scene(job: u64) -> (&'static Server, DatabaseRestore, Table) {
     let server = Server::shared();
     let database = server.create_database("parts");
@@ -107,7 +107,8 @@ async fn no_value_is_in_an_error() {
     restore.discard().await.expect("discarded");
 }
 
-/// A source may hold what its own constraints forbid: rows from the time before a function changed, or written as a replica.
+/// A source may contain rows that violate its own constraints, because a function changed later or
+/// the rows were written in replica mode.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_source_tolerated_is_restored_with_a_warning() {
     let server = Server::shared();
@@ -131,7 +132,7 @@ async fn what_the_source_tolerated_is_restored_with_a_warning() {
         .await
         .expect("restored");
     let warnings = watch.warnings();
-    // The check is the heir's own as well.
+    // The child table has the check too.
     assert_eq!(warnings.len(), 4, "{warnings:?}");
     let count = |sign| warnings.iter().filter(|it| it.starts_with(sign)).count();
     assert_eq!(count("put back NOT VALID: "), 3, "{warnings:?}");
@@ -156,7 +157,7 @@ async fn a_sequence_never_gives_out_what_its_column_has() {
     let early = sequences::capture(&session, &|_| true)
         .await
         .expect("captured");
-    // A restore to a later time has rows that the reading before did not know of.
+    // A restore to a later time contains rows newer than the earlier capture of the sequences.
     server.psql(
         &database,
         "INSERT INTO up OVERRIDING SYSTEM VALUE VALUES (50, 7); INSERT INTO down VALUES (-30); SELECT setval('up_id_seq', 999)",

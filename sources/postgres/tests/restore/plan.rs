@@ -1,4 +1,4 @@
-//! What becomes of each object, before a restore.
+//! The planned outcome for each object before a restore.
 
 use crate::support::{Backup, Watch, make_everything, run_with, session, target};
 use holdfast_env::Env;
@@ -90,7 +90,7 @@ async fn every_object_has_a_finding_and_what_cannot_be_is_said_before() {
             "{expected}: {found:?}"
         );
     }
-    // No row needs these: they are left out, in the words of the server.
+    // No row needs these, so they are skipped with the server's error message.
     for (object, what) in [
         (
             "event trigger no_ddl",

@@ -1,4 +1,5 @@
-//! A backup as simple as can be (everything under one snapshot, held in memory), to test restores with.
+//! A minimal backup for testing restores. It reads everything under one snapshot and keeps it in
+//! memory.
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
@@ -33,7 +34,7 @@ pub(crate) const INDEX_LIMITS: IndexLimits = IndexLimits {
     memory: 192,
 };
 
-/// Rows of a part: small, so that tables have several.
+/// The rows per part. It is small, so that tables have several parts.
 const PART: usize = 120;
 
 pub(crate) fn dsn(server: &Server, database: &str) -> Dsn {
@@ -50,17 +51,17 @@ pub(crate) async fn session(server: &Server, database: &str) -> Session {
         .expect("connects")
 }
 
-/// A session whose texts are never converted.
+/// Opens a session that never converts text.
 pub(crate) async fn data_session(server: &Server, database: &str) -> Session {
     Session::connect(&Env::system(), &dsn(server, database), Purpose::Data)
         .await
         .expect("connects")
 }
 
-/// Makes a database of the fixture, and the roles that it needs.
+/// Creates the fixture's database and the roles that it needs.
 pub(crate) fn make_everything(server: &Server) -> String {
     for role in ["hf_owner", "hf_reader", "\"hf Odd\"\"Role\""] {
-        // Another test may have made it.
+        // Another test may have created it.
         let _ = server.try_psql("postgres", &format!("CREATE ROLE {role}"));
     }
     let database = server.create_database("everything");
@@ -136,7 +137,7 @@ impl Backup {
     }
 }
 
-/// All relations with rows of their own, and the rows.
+/// Returns all relations that store rows, with their rows.
 async fn tables(session: &Session, data: &Session, facts: &DatabaseFacts) -> Vec<Table> {
     let mut list = Vec::new();
     for relation in catalog::read(session).await.expect("the catalog") {
@@ -201,7 +202,7 @@ pub(crate) async fn load_table(
     Ok(())
 }
 
-/// Counts steps, keeps warnings, and says when to die.
+/// Counts steps, collects warnings, and signals when to kill the restore.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     pub steps: AtomicUsize,
@@ -245,7 +246,7 @@ impl RestoreProgress for Watch {
 
     fn problem(&self, what: &str, mend: Option<&str>) -> Result<(), Fault> {
         let text = format!("{what}; to mend it: {}", mend.unwrap_or_default());
-        // Told when it is found, and again at the end.
+        // A problem is reported when it is found, and again at the end.
         if !self.warnings().contains(&text) {
             self.warning(&text);
         }
@@ -267,7 +268,7 @@ pub(crate) fn restore_of(
     DatabaseRestore::new(target(server), &hidden, backup.facts.clone(), name)
 }
 
-/// The whole way, from nothing or from wherever it was left.
+/// Runs the whole restore, from scratch or from where it stopped.
 pub(crate) async fn run(
     backup: &Backup,
     restore: &DatabaseRestore,
@@ -288,7 +289,7 @@ pub(crate) async fn run_with(
     restore.before(&plan, watch).await?;
     watch.tick();
     let session = restore.session().await?;
-    // Backwards, so that a check that looks into another table meets it empty.
+    // Load in reverse order, so that a check that reads another table finds it empty.
     for table in backup.tables.iter().rev() {
         load_table(&session, restore.marks(), table).await?;
         watch.tick();
@@ -335,7 +336,8 @@ async fn load_objects(
     Ok(())
 }
 
-/// Runs until the watch says to die, then drops everything at once. `true` if it came to its end before.
+/// Runs the restore until `watch` signals a kill, then drops everything at once. Returns `true` if
+/// it finished first.
 pub(crate) async fn run_or_die(backup: &Backup, restore: &DatabaseRestore, watch: &Watch) -> bool {
     tokio::select! {
         biased;
@@ -347,7 +349,8 @@ pub(crate) async fn run_or_die(backup: &Backup, restore: &DatabaseRestore, watch
     }
 }
 
-/// The schema as pg_dump prints it, without the random line that keeps psql from obeying names.
+/// Returns the schema as pg_dump prints it, without the random line that protects psql from hostile
+/// names.
 pub(crate) fn schema_text(
     server: &Server,
     database: &str,
@@ -376,7 +379,8 @@ pub(crate) fn schema_text(
     kept.join("\n")
 }
 
-/// What every table, sequence, materialized view and large object holds, by PostgreSQL's own text output.
+/// Returns the contents of every table, sequence, materialised view and large object, using
+/// PostgreSQL's text output.
 pub(crate) fn contents(server: &Server, database: &str) -> String {
     let list = server.psql(
         database,
@@ -396,7 +400,7 @@ pub(crate) fn contents(server: &Server, database: &str) -> String {
     text
 }
 
-/// Sums of all tables, by the layouts of the source, from any database.
+/// Returns the checksums of all tables in any database, using the source's layouts.
 pub(crate) async fn sums(
     server: &Server,
     database: &str,
@@ -411,7 +415,7 @@ pub(crate) async fn sums(
     list
 }
 
-/// Names of databases that a restore hides.
+/// Returns the names of the hidden databases of restores.
 pub(crate) fn hidden_databases(server: &Server) -> String {
     server.psql(
         "postgres",

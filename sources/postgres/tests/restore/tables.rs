@@ -1,4 +1,4 @@
-//! Single tables into a database that lives.
+//! Restores of individual tables into a live database.
 
 use crate::support::{
     Backup, INDEX_LIMITS, Watch, contents, load_table, make_everything, schema_text, session,
@@ -94,7 +94,7 @@ async fn fill(
     restore.finish(INDEX_LIMITS, watch).await
 }
 
-/// Lines of a dump without what depends on the name of a table's schema.
+/// Describes a table's columns and indexes, independently of its schema name.
 fn columns_and_indexes(server: &Server, database: &str, table: &str) -> String {
     server.psql(
         database,
@@ -112,7 +112,7 @@ fn columns_and_indexes(server: &Server, database: &str, table: &str) -> String {
     )
 }
 
-/// In a dropped and added column the order of the numbers differs; there is none in this table.
+/// Column numbers would differ after a dropped and added column, but this table has none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_comes_back_beside_itself_under_a_new_name_and_in_another_schema() {
     let server = Server::shared();
@@ -134,7 +134,7 @@ async fn a_table_comes_back_beside_itself_under_a_new_name_and_in_another_schema
         .await
         .expect("filled");
     let of = |table: &str| columns_and_indexes(server, &database, table);
-    // Nothing is to be seen yet.
+    // Nothing is visible yet.
     assert_eq!(
         server.psql(
             &database,
@@ -171,7 +171,7 @@ async fn a_table_comes_back_beside_itself_under_a_new_name_and_in_another_schema
         "INSERT INTO app.customer_old (name, email, level, note) OVERRIDING USER VALUE VALUES ('next', 'next@x', 3, 'n');
          DROP TABLE fresh.\"cömment \"\"x\"\"\", app.customer_old, fresh.tree; DROP SCHEMA fresh",
     );
-    // The original did not change by a hair.
+    // The original is completely unchanged.
     assert_eq!(before.0, schema_text(server, &database, None, false));
     assert_eq!(before.1, contents(server, &database));
 }
@@ -220,7 +220,7 @@ async fn tables_bring_what_they_need_into_another_database_and_can_be_killed_or_
         staged(&backup, "public", "allowed", "public", "allowed"),
         staged(&backup, odd.0, odd.1, odd.0, odd.1),
     ];
-    // The foreign key of `event` points to a table that is not there.
+    // The foreign key of `event` references a missing table.
     let refused = restore(server, &backup, 202, &other, &tables, false);
     let fault = fill(&backup, &refused, &tables, &Watch::default())
         .await
@@ -292,7 +292,7 @@ async fn tables_bring_what_they_need_into_another_database_and_can_be_killed_or_
     );
     let serial = "SELECT nextval(pg_get_serial_sequence('\"odd \"\"schema\"\" naïve\".\"ta\"\"ble\n; DROP TABLE x; --\"', E'id \" of\\nit'))";
     assert_eq!(server.psql(&other, serial), "31");
-    // A name that is taken is refused, and nothing is left of it.
+    // A taken name is rejected, and the restore leaves nothing behind.
     let again = restore(server, &backup, 204, &other, &tables, true);
     let fault = fill(&backup, &again, &tables, &Watch::default())
         .await

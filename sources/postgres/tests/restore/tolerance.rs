@@ -1,4 +1,5 @@
-//! What the source tolerated, or the server refuses: the rest comes back, and what is missing is named.
+//! Data that the source tolerated or the target rejects. The rest is restored, and missing objects
+//! are reported.
 
 use crate::support::{
     Backup, Watch, contents, hidden_databases, restore_of, run, run_with, schema_text,
@@ -11,7 +12,7 @@ use holdfast_postgres::schema::PlanOptions;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_types::{ErrorCode, JobId};
 
-/// Restores a database under another name, and gives what was told.
+/// Restores a database under another name, and returns the messages that it reported.
 async fn again(server: &Server, database: &str, job: u64) -> (String, Vec<String>) {
     let backup = Backup::take(server, database).await;
     let name = format!("{database}_again");
@@ -31,7 +32,7 @@ fn assert_equal(server: &Server, database: &str, restored: &str) {
     assert_eq!(contents(server, database), contents(server, restored));
 }
 
-/// Rows that share a key come into a table while its index is told to look away.
+/// Returns SQL that inserts rows with duplicate keys while the index is disabled.
 fn duplicate(index: &str, insert: &str) -> String {
     let mark = |is: bool| {
         format!(
@@ -97,7 +98,7 @@ async fn rows_that_share_a_key_come_back_under_the_index_that_they_had() {
     }
     assert_eq!(told.len(), expected.len(), "{told:#?}");
     assert!(!told.concat().contains("s3cret"));
-    // New duplicates are refused, and what counts on the index works.
+    // New duplicates are rejected, and objects that depend on the index work.
     for refused in [
         "INSERT INTO parent VALUES (7, 'x')",
         "INSERT INTO told VALUES (1)",
@@ -248,7 +249,7 @@ async fn a_restore_takes_the_place_of_an_empty_database_and_of_no_other() {
         assert_eq!(fault.code, ErrorCode::AlreadyExists, "{fault}");
         assert!(!hidden_databases(server).contains("_607_"));
     }
-    // A database that appears while the restore works is as safe.
+    // A database that appears during the restore is equally safe.
     let late = format!("{empty}_late");
     let restore = restore_of(server, &backup, 608, &late);
     restore.create(true).await.expect("made");

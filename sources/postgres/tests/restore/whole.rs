@@ -1,4 +1,4 @@
-//! Whole databases.
+//! Restores of whole databases.
 
 use crate::support::{
     Backup, Watch, contents, data_session, hidden_databases, make_everything, restore_of, run,
@@ -27,7 +27,7 @@ async fn every_kind_of_object_comes_back_under_another_name_while_the_original_l
     let server = Server::shared();
     let database = make_everything(server);
     let backup = Backup::take(server, &database).await;
-    // The ways around a plain run of the archive are taken, not only provided.
+    // Check that the plan really splits constraints instead of running the archive unchanged.
     let plan = Plan::of(&backup.archive, &PlanOptions::default());
     let split = plan.indexes.iter().filter(|index| index.split.is_some());
     let validated = plan.after.iter().filter(|step| step.validated.is_some());
@@ -64,7 +64,7 @@ async fn a_restore_killed_at_any_step_goes_on_or_leaves_nothing() {
     let backup = Backup::take(server, &database).await;
     let name = format!("{database}_killed");
     let mut kills = 0;
-    // Each life ends a few steps later than the one before, counted from its own beginning.
+    // Each attempt runs a few more steps than the previous one, counted from its own start.
     for die_at in (1..).step_by(9) {
         let watch = Watch {
             die_at: Some(die_at),

@@ -1,4 +1,4 @@
-//! Layers in memory: what a job and a collection are to a source.
+//! In-memory layers, which stand in for a job and a collection.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,32 +11,33 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// A layer of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Layer {
-    /// Tuple objects: columns, blocks.
+    /// Tuple objects, each with its column count and blocks.
     pub(crate) tuples: BTreeMap<String, (u16, Vec<Bytes>)>,
     /// Row objects.
     pub(crate) rows: BTreeMap<String, Vec<Row>>,
-    /// Objects in the source's own terms.
+    /// Objects in the source's own format.
     pub(crate) blobs: BTreeMap<String, Bytes>,
-    /// Objects that count, by relation and the start of their span.
+    /// The committed objects, keyed by relation and span start.
     pub(crate) spans: BTreeMap<(RelationId, Bytes), Vec<String>>,
-    /// The last own object of each settling span, when it is done.
+    /// The last source-defined object of each completed settling span.
     pub(crate) catalogs: BTreeMap<RelationId, Bytes>,
-    /// How far each span is; `None` when it is done.
+    /// The progress of each span, or `None` if it is done.
     pub(crate) progress: BTreeMap<(RelationId, Bytes), Option<Bytes>>,
     names: u64,
 }
 
-/// A layer that is written and read.
+/// A layer shared by writers and readers.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedLayer(Arc<Mutex<Layer>>);
 
 impl SharedLayer {
-    /// The layer.
+    /// Locks and returns the layer.
     pub(crate) fn get(&self) -> MutexGuard<'_, Layer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What a span of it writes to. It fails at the given call of `advance`, counted from one, as a worker that dies does.
+    /// Returns the writer for a span. To simulate a dying worker, it fails at call number `dies_at`
+    /// of `advance`, counted from one.
     pub(crate) fn span(&self, relation: RelationId, start: Bytes, dies_at: Option<usize>) -> Span {
         let tuple_writer = SpanTupleWriter {
             layer: self.clone(),
@@ -55,7 +56,7 @@ impl SharedLayer {
     }
 }
 
-/// Writes objects of rows of a span, beside others.
+/// Writes a span's row objects, in parallel with other writers.
 #[derive(Debug)]
 struct SpanTupleWriter {
     layer: SharedLayer,
@@ -91,7 +92,7 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// The settling span is done.
+    /// Marks the settling span as done.
     pub(crate) fn settled(self) {
         let blob = self.last_blob.expect("a catalog");
         self.tuple_writer
@@ -208,7 +209,7 @@ impl LayerWriter for Span {
     }
 }
 
-/// Where the rows of a block are.
+/// Returns the byte range of each row in a block.
 pub(crate) fn whole_rows(bytes: &[u8], columns: u16) -> Vec<std::ops::Range<usize>> {
     let mut rows = Vec::new();
     let mut at = 0;

@@ -1,4 +1,4 @@
-//! What the cluster has from the start.
+//! The fake cluster's initial data.
 
 use holdfast_client::v1;
 
@@ -28,7 +28,7 @@ pub(super) fn layer(path: &str, kind: &str, start: &str, end: &str) -> v1::Layer
         table: table.to_owned(),
         rows,
         size_bytes: rows * 10,
-        // Table 7 of database 7, table 8 of the same.
+        // Tables 7 and 8 of database 7.
         relation: (7 << 32) | if table == "accounts" { 7 } else { 8 },
     };
     v1::Layer {
@@ -54,7 +54,7 @@ pub(super) fn layer(path: &str, kind: &str, start: &str, end: &str) -> v1::Layer
     }
 }
 
-/// A pair.
+/// A pair of full and incremental schedules.
 pub(super) fn schedules() -> Vec<v1::Schedule> {
     let full = v1::Schedule {
         id: 70,

@@ -26,7 +26,7 @@ async fn keys_go_with_every_statement_that_needs_them_and_are_never_shown() {
         )
         .await;
     assert!(asked.contains("subdir: \"sub\""), "{asked}");
-    // What follows tells it from a statement about a schedule.
+    // The following tokens distinguish this from a statement about a schedule.
     let asked = scene
         .asks("ALTER BACKUP schedule IN 'u' ADD NEW_KMS = 'aws:///new' WITH OLD_KMS = 'aws:///old'")
         .await;

@@ -80,7 +80,7 @@ async fn every_chain_has_a_row_with_what_becomes_of_it() {
         Value::text("it is the newest that can be restored")
     );
     assert_eq!(left[5..], [Value::Null, Value::Null, Value::Null]);
-    // Nobody waits, and nothing is removed.
+    // The statement does not wait, so it reports nothing as removed.
     for end in [" WITH detached", " DRY RUN"] {
         let rows = scene.rows(&format!("{sql}{end}")).await;
         assert_eq!(rows.rows[0][5], Value::Null, "{end}");

@@ -179,7 +179,7 @@ async fn several_schedules_are_controlled_at_once() {
     assert_eq!(scene.done("PAUSE SCHEDULE 70").await, "PAUSE SCHEDULES 1");
     let sql = "RESUME SCHEDULES SELECT id FROM [SHOW SCHEDULES]";
     assert_eq!(scene.done(sql).await, "RESUME SCHEDULES 2");
-    // The incrementals go with their fulls, and are not asked to go again.
+    // The incremental schedule is dropped with its full schedule, without a second request.
     scene.cluster.asked();
     let sql = "DROP SCHEDULES VALUES (70), (71)";
     assert_eq!(scene.done(sql).await, "DROP SCHEDULES 2");

@@ -1,4 +1,4 @@
-//! What is shown: jobs, backups, sources, plans.
+//! Output for jobs, backups, sources and plans.
 
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ async fn jobs_are_shown_in_cockroachdbs_order_and_form() {
     let names: Vec<&str> = (detailed.columns.iter())
         .map(|column| column.name.as_str())
         .collect();
-    // Programs read them by position: what is added goes last.
+    // Programs read columns by position, so new ones go last.
     assert_eq!(
         names[18..],
         ["execution_errors", "execution_details", "problems"]
@@ -192,7 +192,7 @@ async fn single_backups_are_listed_by_id() {
     };
     let names: Vec<&str> = rows.columns.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["id", "backup_time"]);
-    // Of sixty.
+    // There are sixty in total.
     assert_eq!(rows.rows.len(), 50);
     assert_eq!(rows.rows[0][0], Value::text("2026-11-24T19:08:00Z/0"));
     assert_eq!(notices, ["10 older backups are not listed"]);
@@ -219,7 +219,7 @@ async fn backups_are_listed_and_shown_layer_by_layer() {
             Value::text("/2026/11/24-190800.00")
         ]
     );
-    // The window that can be restored, and what becomes of the chain.
+    // Check the restorable window and the chain's retention.
     let end = "2026-11-24T19:08:00Z".parse().expect("a time");
     assert_eq!([&cells(1)[1], &cells(2)[1]], [&Value::Time(end); 2]);
     assert_eq!(cells(3), [Value::Int(1), Value::Int(1)]);

@@ -1,10 +1,11 @@
-//! Whole conversations that no client would lead: messages that are valid each for itself in any order, and others that are not.
+//! Message sequences that no real client would send: individually valid messages in any order,
+//! mixed with invalid ones.
 //!
-//! `PROPTEST_CASES=100000 cargo test -p holdfast-sql conversations` does it for longer.
+//! `PROPTEST_CASES=100000 cargo test -p holdfast-sql conversations` runs more cases.
 
 use super::*;
 
-/// Texts, and pieces of texts, that statements are made of.
+/// Statements and fragments from which queries are built.
 const WORDS: [&str; 18] = [
     "SELECT 1",
     "SHOW JOBS",
@@ -37,7 +38,7 @@ fn text() -> impl Strategy<Value = String> {
         .prop_map(|words| words.concat())
 }
 
-/// A name that others may mean too.
+/// Generates a name that other messages may also use.
 fn name() -> impl Strategy<Value = &'static str> {
     proptest::sample::select(vec!["", "a", "b"])
 }
@@ -92,10 +93,10 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Leads a conversation, and gives the kinds of the answers and the text of the last one.
+/// Sends the messages. Returns the types of the replies and the text of the last one.
 async fn converse(scene: &Scene, messages: &[Message]) -> (Vec<u8>, String) {
     let mut bytes = startup(&[("user", "ann"), ("database", "bank")], 0x0003_0000);
-    // At the end all is well again, whatever was before, and the client leaves.
+    // End with Sync, which recovers from any earlier error, and then Terminate.
     let last = [(b'S', Vec::new()), (b'X', Vec::new())];
     let last = last.map(|(kind, body)| Message { kind, body });
     for Message { kind, body } in messages.iter().chain(&last) {
@@ -108,7 +109,7 @@ async fn converse(scene: &Scene, messages: &[Message]) -> (Vec<u8>, String) {
     let mut answers = Vec::new();
     let reading = socket.read_to_end(&mut answers);
     let read = tokio::time::timeout(Duration::from_secs(20), reading).await;
-    // What the server did not read any more may cost the connection its end, and nothing that was answered.
+    // Unread input may abort the connection, but no reply is lost.
     let _ = read.expect("the session ends");
     let (mut kinds, mut text, mut rest) = (Vec::new(), String::new(), answers.as_slice());
     while let [kind, a, b, c, d, ..] = rest {
@@ -135,7 +136,7 @@ proptest! {
             let leaves = messages.iter().any(|message| message.kind == b'X');
             let is_well = kinds.last() == Some(&b'Z') || last.contains("FATAL") || leaves;
             prop_assert!(is_well, "{kinds:?} {last}");
-            // And others are served.
+            // Other clients are still served.
             let one = scene.client().await.simple_query("SELECT 1").await;
             prop_assert!(one.is_ok(), "{one:?}");
             Ok(())

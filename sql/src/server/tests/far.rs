@@ -1,4 +1,4 @@
-//! A network whose clients all seem to be on another machine.
+//! A network whose clients all appear to be on another machine.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ struct FarNet;
 #[derive(Debug)]
 struct FarListener(Box<dyn Listener>);
 
-/// The real world, but for where clients are.
+/// Returns the real environment, except that clients appear remote.
 pub(super) fn far() -> Env {
     Env {
         net: Arc::new(FarNet),

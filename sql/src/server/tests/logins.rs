@@ -1,4 +1,4 @@
-//! Who is let in, and how.
+//! Tests of authentication.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -47,7 +47,7 @@ async fn log_in_by_tls(
     Ok(client)
 }
 
-/// The SQLSTATE and the message that somebody is refused with, and the hint.
+/// Returns the SQLSTATE, message and hint of a rejected login.
 fn refusal(refused: Result<Client, tokio_postgres::Error>) -> (String, String, String) {
     let error = refused.expect_err("refused");
     let error = error.as_db_error().expect("the server says so");
@@ -69,7 +69,7 @@ async fn scene(env: Env, access: Access) -> Scene {
     scene
 }
 
-/// A scene with a certificate.
+/// Creates a test scene with a certificate.
 async fn encrypted(mut env: Env, access: Access) -> (Scene, Authority) {
     let authority = Authority::new();
     let disk = MemoryDisk::new();
@@ -108,9 +108,9 @@ async fn the_right_password_lets_a_user_in_and_no_other_does() {
         let expected = format!("password authentication failed for user \"{user}\"");
         assert_eq!(message, expected);
     }
-    // A client without a password goes away by itself.
+    // A client without a password disconnects by itself.
     assert!(log_in(&scene, &config("ann", None)).await.is_err());
-    // From now on with another one.
+    // Change the password.
     scene.users.add("ann", "correct horse");
     assert!(
         log_in(&scene, &config("ann", Some("hunter2")))
@@ -205,7 +205,7 @@ async fn from_other_machines_sessions_are_encrypted() {
     assert!(hint.contains("sslmode"), "{hint}");
     let client = log_in_by_tls(&scene, &ann, authority.client(false)).await;
     assert_eq!(current_user(&client.expect("let in")).await, "ann");
-    // Encryption alone lets nobody in.
+    // Encryption alone does not authenticate a client.
     let wrong = config("ann", Some("x"));
     let (code, ..) = refusal(log_in_by_tls(&scene, &wrong, authority.client(false)).await);
     assert_eq!(code, "28P01");
@@ -224,7 +224,7 @@ async fn a_password_is_bound_to_the_channel_if_the_client_can() {
         let client = log_in_by_tls(&scene, &ann, authority.client(false)).await;
         client.expect("let in");
     }
-    // Somebody in between would have another certificate.
+    // A man in the middle would have another certificate.
     let (code, ..) = refusal(log_in_by_tls(&scene, &ann, authority.client(true)).await);
     assert_eq!(code, "08P01");
 }
@@ -263,7 +263,7 @@ async fn what_comes_in_clear_before_the_handshake_is_refused() {
         said.contains("unencrypted data after SSL request"),
         "{said}"
     );
-    // What is no handshake ends the connection.
+    // An invalid handshake closes the connection.
     let mut socket = scene.socket().await;
     socket.write_all(&request).await.expect("sent");
     assert_eq!(socket.read_u8().await.expect("an answer"), b'S');
@@ -272,7 +272,7 @@ async fn what_comes_in_clear_before_the_handshake_is_refused() {
     let reading = socket.read_to_end(&mut rest);
     let read = tokio::time::timeout(Duration::from_secs(5), reading).await;
     let _ = read.expect("the server closes the connection");
-    // Others are served on, encrypted or not.
+    // Other clients are still served, with or without encryption.
     log_in(&scene, &config("ann", None)).await.expect("trusted");
 }
 
@@ -284,20 +284,20 @@ async fn a_client_may_begin_with_the_handshake() {
     let protocol: &[&[u8]] = &[b"postgresql"];
     let client = log_in_by_tls(&scene, &ann, authority.client_of(false, protocol)).await;
     assert_eq!(current_user(&client.expect("let in")).await, "ann");
-    // Without a request it must have said that it means this protocol.
+    // A direct handshake must name the PostgreSQL protocol.
     let others: [&[&[u8]]; 2] = [&[], &[b"http/1.1"]];
     for protocols in others {
         let tls = authority.client_of(false, protocols);
         let refused = log_in_by_tls(&scene, &ann, tls).await;
         assert!(refused.is_err(), "{protocols:?}");
     }
-    // Without a certificate there is nothing to begin with.
+    // Without a certificate, a direct handshake fails.
     let bare = self::scene(Env::system(), TRUSTING).await;
     let refused = log_in_by_tls(&bare, &ann, authority.client_of(false, protocol)).await;
     assert!(refused.is_err());
 }
 
-/// A message of the client's.
+/// Builds a client message.
 fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     let length = i32::try_from(body.len() + 4).expect("short");
     [&[kind][..], &length.to_be_bytes(), body].concat()
@@ -308,15 +308,15 @@ async fn clients_that_break_the_log_in_are_told_and_left() {
     let scene = scene(Env::system(), Access::default()).await;
     let hello = startup(&[("user", "ann")], 0x0003_0000);
     for (sent, code) in [
-        // A statement before the log-in.
+        // A statement before the login.
         (message(b'Q', b"SHOW JOBS\0"), "08P01"),
-        // A password in clear.
+        // A cleartext password.
         (message(b'p', b"hunter2\0"), "08P01"),
         (message(b'p', b"SCRAM-SHA-1\0\0\0\0\x01n"), "08P01"),
         (message(b'p', b"SCRAM-SHA-256-PLUS\0\0\0\0\x01n"), "08P01"),
         (message(b'p', b"SCRAM-SHA-256\0\0\0\0\x01n"), "08P01"),
         (message(b'p', b"SCRAM-SHA-256\0\x7f\xff\xff\xffn"), "08P01"),
-        // Who was not let in cannot fill the memory.
+        // An unauthenticated client cannot exhaust memory.
         ([&b"p"[..], &100_000i32.to_be_bytes()].concat(), "54000"),
     ] {
         let mut socket = scene.socket().await;

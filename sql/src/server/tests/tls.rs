@@ -1,4 +1,4 @@
-//! TLS of tokio-postgres, by rustls.
+//! A rustls connector for tokio-postgres.
 
 use std::io;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-/// A certificate that is its own authority.
+/// A self-signed certificate.
 pub(super) struct Authority(CertifiedKey<KeyPair>);
 
 impl Authority {
@@ -31,12 +31,13 @@ impl Authority {
         self.0.signing_key.serialize_pem()
     }
 
-    /// A client that trusts it; its channel binding is that of the certificate, or, if it is deceived, of another one.
+    /// Returns a client that trusts this certificate. If `is_deceived`, its channel binding uses
+    /// another certificate.
     pub(super) fn client(&self, is_deceived: bool) -> Tls {
         self.client_of(is_deceived, &[])
     }
 
-    /// One that names protocols in its handshake.
+    /// Returns a client that offers `protocols` in its handshake.
     pub(super) fn client_of(&self, is_deceived: bool, protocols: &[&[u8]]) -> Tls {
         let mut roots = RootCertStore::empty();
         roots.add(self.0.cert.der().clone()).expect("an authority");

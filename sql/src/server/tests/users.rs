@@ -1,4 +1,4 @@
-//! Users in memory.
+//! An in-memory user store.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ pub(super) const TOKEN: &str = "hft_valid";
 
 #[derive(Debug)]
 pub(super) struct FakeUsers {
-    /// Users by name; a verifier that is missing cannot be read now.
+    /// Users by name. A `None` verifier simulates one that is currently unreadable.
     users: Mutex<BTreeMap<String, Option<ScramVerifier>>>,
     pub(super) is_required: AtomicBool,
     cluster: Arc<FakeCluster>,

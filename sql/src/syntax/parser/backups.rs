@@ -10,7 +10,7 @@ use crate::syntax::expression::Str;
 use crate::syntax::options;
 use crate::syntax::token::TokenKind;
 
-/// Who may be restored, and what can be named.
+/// The kind of statement, which determines the allowed targets and whether they can be renamed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Naming {
     Backup,
@@ -47,7 +47,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// An old form: understood, and not done.
+    /// Returns the error for an obsolete form that is recognised but not supported.
     fn removed(&self, what: &str, instead: &str) -> SqlError {
         self.point(SqlError::meaningless(what).hint(instead))
     }
@@ -71,7 +71,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What is backed up: nothing before one of these words means everything.
+    /// Parses the backup targets. If there are none before INTO or OF, the whole source is meant.
     pub(super) fn backup_targets(&mut self) -> ParseResult<Targets> {
         self.targets(Naming::Backup, &["INTO", "OF"])
     }
@@ -130,7 +130,7 @@ impl Parser<'_> {
                 "a pattern has at most two names before the asterisk: database.schema.*",
             )));
         }
-        // `AS OF SYSTEM TIME` is no new name: OF is reserved.
+        // `AS OF SYSTEM TIME` is not a rename, because OF is reserved.
         if naming == Naming::Restore && self.peek_is(0, "AS") && !self.peek_is(1, "OF") {
             let start = self.at;
             self.expect("AS")?;
@@ -180,7 +180,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// `'subdirectory' IN`. Without IN it is what CockroachDB no longer reads either.
+    /// Parses `'subdirectory' IN`. The form without IN is obsolete in CockroachDB too.
     fn subdir(&mut self, removed: &str, instead: &str) -> ParseResult<Str> {
         let start = self.at;
         let old_form = |parser: &Self| {
@@ -277,7 +277,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// What follows SHOW BACKUPS.
+    /// Parses the rest of SHOW BACKUPS.
     pub(super) fn show_backups(&mut self) -> ParseResult<Statement> {
         self.expect("IN")?;
         let collection = self.uris()?;
@@ -327,7 +327,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// What follows SHOW BACKUP.
+    /// Parses the rest of SHOW BACKUP.
     pub(super) fn show_backup(&mut self) -> ParseResult<Statement> {
         if self.peek_is(0, "CONNECTION") && !self.peek_is(1, "IN") {
             return Err(self.removed(
@@ -374,7 +374,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// What follows ALTER BACKUP.
+    /// Parses the rest of ALTER BACKUP.
     pub(super) fn alter_backup(&mut self) -> ParseResult<Statement> {
         let subdir = latest_is_one(self.text("a subdirectory, or LATEST")?);
         let collection = match self.word("IN") {
@@ -396,7 +396,7 @@ impl Parser<'_> {
     }
 }
 
-/// `LATEST` is one word however it is written.
+/// Normalises the case of `LATEST`.
 fn latest_is_one(subdir: Str) -> Str {
     match subdir {
         Str::Literal(text) if text.eq_ignore_ascii_case("latest") => {

@@ -13,7 +13,7 @@ use crate::syntax::token::TokenKind;
 const MAX_CHAIN: usize = 256;
 
 impl Parser<'_> {
-    /// An expression.
+    /// Parses an expression.
     pub(super) fn expr(&mut self) -> ParseResult<Expr> {
         self.nested(|parser| {
             parser.chain(Self::conjunction, |parser| {
@@ -140,7 +140,7 @@ impl Parser<'_> {
         }
     }
 
-    /// An expression without comparisons and AND, OR, NOT outside of parentheses.
+    /// Parses an expression that has no comparison, AND, OR or NOT outside parentheses.
     pub(super) fn operand(&mut self) -> ParseResult<Expr> {
         use BinaryOperator::{Concat, Minus, Part, PartAsText, Plus};
         self.chain(Self::product, |parser| {
@@ -184,7 +184,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What follows CASE.
+    /// Parses the rest of a CASE expression.
     fn case(&mut self) -> ParseResult<Expr> {
         let operand = match self.peek_is(0, "WHEN") {
             true => None,

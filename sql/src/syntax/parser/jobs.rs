@@ -1,4 +1,4 @@
-//! SHOW, PAUSE, RESUME and CANCEL, which are about jobs and schedules; and all other SHOW.
+//! Parses PAUSE, RESUME and CANCEL for jobs and schedules, and dispatches all SHOW statements.
 
 use super::{ParseResult, Parser};
 use crate::error::SqlError;
@@ -8,13 +8,13 @@ use crate::syntax::ast::{
 use crate::syntax::expression::{Expr, Query};
 use crate::syntax::options::{self, Options};
 
-/// `PAUSE JOB a` is `PAUSE JOBS VALUES (a)`.
+/// Wraps an expression in a query, so that `PAUSE JOB a` becomes `PAUSE JOBS VALUES (a)`.
 pub(super) fn one_row(expr: Expr) -> Query {
     Query::Values(vec![vec![expr]])
 }
 
 impl Parser<'_> {
-    /// What follows SHOW.
+    /// Parses the rest of a SHOW statement.
     pub(super) fn show(&mut self) -> ParseResult<Statement> {
         match () {
             () if self.word("BACKUPS") => self.show_backups(),
@@ -50,7 +50,7 @@ impl Parser<'_> {
                 ..usual_jobs()
             }));
         }
-        // `WITH x AS (…) SELECT …` is a query, `WITH EXECUTION DETAILS` is none.
+        // `WITH x AS (…) SELECT …` is a query, but `WITH EXECUTION DETAILS` is not.
         let has_options = self.peek_is(0, "WITH") && self.is_jobs_option(1);
         let jobs = match !has_options && self.starts_query() {
             true => Some(JobSet::Query(self.query()?)),
@@ -87,7 +87,7 @@ impl Parser<'_> {
         }))
     }
 
-    /// `FOR SCHEDULE 1` or `FOR SCHEDULES SELECT …`.
+    /// Parses `FOR SCHEDULE 1` or `FOR SCHEDULES SELECT …`.
     fn for_schedules(&mut self) -> ParseResult<Option<JobSet>> {
         if !self.word("FOR") {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! What many statements have in common: texts, URIs, options, AS OF.
+//! Productions that many statements share: strings, URIs, options and AS OF.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::syntax::token::TokenKind;
 use crate::syntax::words::{is_reserved, nearest};
 
 impl Parser<'_> {
-    /// A text, a placeholder, or a bare word that is taken as its text.
+    /// Parses a string, a placeholder, or a bare word used as a string.
     pub(super) fn text(&mut self, what: &str) -> ParseResult<Str> {
         let text = match self.peek() {
             TokenKind::Text(text) => Str::Literal(text.clone()),
@@ -26,7 +26,7 @@ impl Parser<'_> {
         Ok(text)
     }
 
-    /// The same, or a number or truth value, as options have them.
+    /// Parses an option value: a string, placeholder, bare word, number or boolean.
     fn value(&mut self) -> ParseResult<Str> {
         match self.peek() {
             TokenKind::Number(number) => {
@@ -43,12 +43,12 @@ impl Parser<'_> {
         }
     }
 
-    /// A URI, or several in parentheses.
+    /// Parses one URI, or several in parentheses.
     pub(super) fn uris(&mut self) -> ParseResult<Vec<Str>> {
         self.texts("a URI")
     }
 
-    /// One text, or several in parentheses.
+    /// Parses one string, or several in parentheses.
     fn texts(&mut self, what: &str) -> ParseResult<Vec<Str>> {
         if self.symbol("(") {
             let texts = self.list(|parser| parser.text(what))?;
@@ -58,7 +58,7 @@ impl Parser<'_> {
         Ok(vec![self.text(what)?])
     }
 
-    /// `AS OF SYSTEM TIME …`
+    /// Parses an optional `AS OF SYSTEM TIME …`.
     pub(super) fn as_of(&mut self) -> ParseResult<Option<Expr>> {
         if !self.phrase("AS", "OF SYSTEM TIME")? {
             return Ok(None);
@@ -66,7 +66,7 @@ impl Parser<'_> {
         self.operand().map(Some)
     }
 
-    /// `OF SOURCE name`
+    /// Parses an optional `OF SOURCE name`.
     pub(super) fn of_source(&mut self) -> ParseResult<Option<String>> {
         if !self.phrase("OF", "SOURCE")? {
             return Ok(None);
@@ -74,16 +74,16 @@ impl Parser<'_> {
         self.name("the name of a source").map(Some)
     }
 
-    /// `WITH a, b` or `WITH OPTIONS (a, b)`.
+    /// Parses an optional `WITH a, b` or `WITH OPTIONS (a, b)`.
     pub(super) fn with_options(&mut self, table: &'static OptionTable) -> ParseResult<Options> {
-        // `WITH SCHEDULE OPTIONS` is something else.
+        // `WITH SCHEDULE OPTIONS` is a different clause.
         if self.peek_is(0, "WITH") && self.peek_is(1, "SCHEDULE") || !self.word("WITH") {
             return Ok(Options::none(table));
         }
         self.option_list(table)
     }
 
-    /// What follows WITH.
+    /// Parses the options after WITH.
     pub(super) fn option_list(&mut self, table: &'static OptionTable) -> ParseResult<Options> {
         if self.word("OPTIONS") {
             self.expect_symbol("(")?;
@@ -101,7 +101,8 @@ impl Parser<'_> {
         Ok(options)
     }
 
-    /// `WITH OPTIONS (a, b)` only: where a comma would be somebody else's.
+    /// Parses only the form `WITH OPTIONS (a, b)`, for contexts where a bare comma belongs to an
+    /// outer list.
     pub(super) fn with_closed_options(
         &mut self,
         table: &'static OptionTable,
@@ -116,7 +117,7 @@ impl Parser<'_> {
 
     fn options(&mut self, table: &'static OptionTable) -> ParseResult<Options> {
         let mut given = BTreeMap::new();
-        // Also those that are not kept, such as `detached = FALSE`.
+        // Also track options that are not stored, such as `detached = FALSE`.
         let mut seen = Vec::new();
         loop {
             let start = self.at;
@@ -136,7 +137,7 @@ impl Parser<'_> {
         }
     }
 
-    /// One option: its place in the table, and what it was given.
+    /// Parses one option. Returns its index in the table and its value.
     pub(super) fn option(
         &mut self,
         table: &'static OptionTable,
@@ -183,7 +184,7 @@ impl Parser<'_> {
         self.point(error.detail(format!("expected an option: {}", names.join(", "))))
     }
 
-    /// Whether all words of a name follow; then they are taken.
+    /// Consumes all words of `name` if they are next, and returns whether they were.
     fn takes_words(&mut self, name: &str) -> bool {
         let words: Vec<&str> = name.split(' ').collect();
         let all = (words.iter().enumerate()).all(|(ahead, word)| self.peek_is(ahead, word));

@@ -1,4 +1,5 @@
-//! CREATE, ALTER, DROP, CHECK and SHOW of what a cluster knows: connections, sources, users, settings.
+//! CREATE, ALTER, DROP, CHECK and SHOW for cluster objects: connections, sources, users and
+//! settings.
 
 use super::{ParseResult, Parser};
 use crate::syntax::ast::{
@@ -7,7 +8,7 @@ use crate::syntax::ast::{
 use crate::syntax::options;
 
 impl Parser<'_> {
-    /// What follows CREATE.
+    /// Parses the rest of a CREATE statement.
     pub(super) fn create(&mut self) -> ParseResult<Statement> {
         match () {
             () if self.word("SCHEDULE") => self.create_schedule(),
@@ -38,7 +39,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `[WITH] PASSWORD 'x'`
+    /// Parses an optional `[WITH] PASSWORD 'x'`.
     fn password(&mut self) -> ParseResult<Option<super::super::expression::Str>> {
         let has_with = self.word("WITH");
         if self.word("PASSWORD") {
@@ -66,7 +67,8 @@ impl Parser<'_> {
         }))
     }
 
-    /// `AS 'address'`, whose only member has the source's name, or `MEMBERS (m1 AT 'address', …)`.
+    /// Parses `MEMBERS (m1 AT 'address', …)`, or `AS 'address'` for a single member named after the
+    /// source.
     fn members(&mut self, source: &str) -> ParseResult<Vec<Member>> {
         if self.word("AS") {
             let address = self.text("an address")?;
@@ -96,7 +98,7 @@ impl Parser<'_> {
         })
     }
 
-    /// What follows ALTER.
+    /// Parses the rest of an ALTER statement.
     pub(super) fn alter(&mut self) -> ParseResult<Statement> {
         match () {
             () if self.word("BACKUP") => {
@@ -151,7 +153,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What follows DROP.
+    /// Parses the rest of a DROP statement.
     pub(super) fn drop_object(&mut self) -> ParseResult<Statement> {
         use crate::syntax::ast::ScheduleVerb;
         if let Some(statement) = self.control_schedules(ScheduleVerb::Drop)? {
@@ -186,7 +188,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What follows CHECK.
+    /// Parses the rest of a CHECK statement.
     pub(super) fn check(&mut self) -> ParseResult<Statement> {
         if self.phrase("EXTERNAL", "CONNECTION")? {
             let name = self.text("the name of a connection, or a URI")?;
@@ -204,7 +206,7 @@ impl Parser<'_> {
         Ok(Statement::CheckSource { name, members })
     }
 
-    /// The SHOW of everything that is no backup, job or schedule.
+    /// Parses SHOW for everything except backups, jobs and schedules.
     pub(super) fn show_object(&mut self) -> ParseResult<Statement> {
         if self.word("CREATE") {
             return self.show_create();
@@ -274,7 +276,7 @@ impl Parser<'_> {
         Ok(Statement::ShowCluster)
     }
 
-    /// Names of settings may have dots.
+    /// Parses a setting name, which may contain dots.
     pub(super) fn setting_name(&mut self) -> ParseResult<String> {
         let mut name = self.name("the name of a setting")?;
         while self.symbol(".") {

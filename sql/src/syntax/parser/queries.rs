@@ -9,7 +9,7 @@ use crate::syntax::expression::{
 use crate::syntax::token::TokenKind;
 
 impl Parser<'_> {
-    /// Whether a query begins here.
+    /// Returns whether a query begins at the current token.
     pub(super) fn starts_query(&mut self) -> bool {
         for word in ["SELECT", "VALUES", "WITH"] {
             if self.peek_is(0, word) {
@@ -62,7 +62,7 @@ impl Parser<'_> {
         Ok((name, rows))
     }
 
-    /// A query, or a statement that gives rows.
+    /// Parses a query, or a statement that returns rows.
     fn inner_rows(&mut self) -> ParseResult<RowSource> {
         if self.starts_query() {
             return self.query().map(RowSource::Query);
@@ -98,7 +98,7 @@ impl Parser<'_> {
             false => Vec::new(),
         };
         let (mut limit, mut offset) = (None, None);
-        // In either order, as PostgreSQL has it.
+        // Accept either order, as PostgreSQL does.
         for _ in 0..2 {
             if limit.is_none() && self.word("LIMIT") {
                 limit = Some(self.operand()?);
@@ -134,7 +134,7 @@ impl Parser<'_> {
         Ok(SelectItem::Expr { expr, alias })
     }
 
-    /// `AS name`, or a bare name that no clause begins with.
+    /// Parses `AS name`, or a bare name that does not start a clause.
     fn alias(&mut self) -> ParseResult<Option<String>> {
         if self.word("AS") {
             return self.name("a name").map(Some);
@@ -162,7 +162,7 @@ impl Parser<'_> {
             self.expect_symbol(")")?;
             RowSource::Query(query)
         } else if let Some(values) = self.unnest()? {
-            // The only column is of that name, too.
+            // The alias also names the single column.
             let alias = self.alias()?;
             return Ok(FromClause {
                 rows: RowSource::Query(named(values, alias.clone())),
@@ -200,7 +200,7 @@ impl Parser<'_> {
         })
     }
 
-    /// `unnest(ARRAY[1, 2])`: rows of one column. Arrays stand nowhere else.
+    /// Parses `unnest(ARRAY[1, 2])` into single-column rows. Arrays are allowed nowhere else.
     fn unnest(&mut self) -> ParseResult<Option<Query>> {
         let is_one = self.peek_is(0, "UNNEST")
             && matches!(self.token(1).kind, TokenKind::Symbol("("))
@@ -225,7 +225,7 @@ impl Parser<'_> {
     }
 }
 
-/// Rows of one column under a name of its own.
+/// Renames the single column of `values`.
 fn named(values: Query, name: Option<String>) -> Query {
     let Some(name) = name else { return values };
     let column = Expr::Column(ColumnName {
@@ -251,7 +251,7 @@ fn named(values: Query, name: Option<String>) -> Query {
     }))
 }
 
-/// Whether a statement can stand where rows are read from: it must only look.
+/// Returns an error unless the statement can be a row source. It must be read-only.
 fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
     let looks = matches!(
         statement,

@@ -1,4 +1,4 @@
-//! Schedules.
+//! Parses schedule statements.
 
 use super::jobs::one_row;
 use super::{ParseResult, Parser};
@@ -12,7 +12,7 @@ use crate::syntax::options::{self, Options};
 use crate::syntax::token::TokenKind;
 
 impl Parser<'_> {
-    /// What follows CREATE SCHEDULE.
+    /// Parses the rest of CREATE SCHEDULE.
     pub(super) fn create_schedule(&mut self) -> ParseResult<Statement> {
         let start = self.at;
         let if_not_exists = self.phrase("IF", "NOT EXISTS")?;
@@ -94,7 +94,7 @@ impl Parser<'_> {
         Ok((name, value))
     }
 
-    /// What follows ALTER BACKUP SCHEDULE.
+    /// Parses the rest of ALTER BACKUP SCHEDULE.
     pub(super) fn alter_schedule(&mut self) -> ParseResult<Statement> {
         let name = match self.peek() {
             TokenKind::Number(number) if number.bytes().all(|byte| byte.is_ascii_digit()) => {
@@ -144,7 +144,7 @@ impl Parser<'_> {
         }
     }
 
-    /// SHOW SCHEDULES and what is like it, if that follows SHOW.
+    /// Parses SHOW SCHEDULES or a variant, if one follows SHOW.
     pub(super) fn show_schedules(&mut self) -> ParseResult<Option<Statement>> {
         let state = if self.word("RUNNING") {
             Some(ScheduleState::Running)
@@ -179,7 +179,7 @@ impl Parser<'_> {
         })))
     }
 
-    /// PAUSE SCHEDULE and what is like it, if that follows the verb.
+    /// Parses PAUSE SCHEDULE or a variant, if one follows the verb.
     pub(super) fn control_schedules(
         &mut self,
         verb: ScheduleVerb,

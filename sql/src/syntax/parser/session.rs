@@ -6,7 +6,7 @@ use crate::syntax::token::TokenKind;
 use crate::syntax::words::VARIABLES;
 
 impl Parser<'_> {
-    /// A statement about the session, if one begins here.
+    /// Parses a session statement, if one begins here.
     pub(super) fn session_statement(&mut self) -> ParseResult<Option<Statement>> {
         let statement = match () {
             () if self.word("SET") => self.set()?,
@@ -58,7 +58,7 @@ impl Parser<'_> {
         self.skip_modes();
     }
 
-    /// Modes of a transaction: there is nothing that they could change.
+    /// Skips transaction modes, which have no effect here.
     fn skip_modes(&mut self) {
         const MODES: [&str; 11] = [
             "isolation",
@@ -122,7 +122,7 @@ impl Parser<'_> {
     }
 
     fn variable(&mut self) -> ParseResult<String> {
-        // Everywhere else it is a word of the grammar.
+        // DATABASE is a keyword everywhere else.
         if self.peek_is(0, "DATABASE") {
             self.advance();
             return Ok("database".to_owned());
@@ -144,7 +144,7 @@ impl Parser<'_> {
         Ok(value)
     }
 
-    /// `SHOW name`, `SHOW TRANSACTION ISOLATION LEVEL`, `SHOW TIME ZONE`.
+    /// Parses `SHOW name`, `SHOW TRANSACTION ISOLATION LEVEL` or `SHOW TIME ZONE`.
     pub(super) fn show_variable(&mut self) -> ParseResult<Statement> {
         let variable = match () {
             () if self.phrase("TRANSACTION", "ISOLATION LEVEL")? => {
@@ -152,7 +152,8 @@ impl Parser<'_> {
             }
             () if self.phrase("TIME", "ZONE")? => "timezone".to_owned(),
             () => {
-                // What is no variable, and followed by something, is another SHOW with a typing error.
+                // A word that is not a variable, or is followed by more input, is a misspelt SHOW
+                // of something else.
                 let unexpected = self.unexpected();
                 let variable = self.variable()?;
                 let ends = matches!(

@@ -1,4 +1,5 @@
-//! Expressions and queries. What holds an operator is in parentheses wherever it is part of something else, so that nobody has to know precedences.
+//! Prints expressions and queries. Nested operator expressions are always parenthesised, so
+//! precedence never matters.
 
 use std::fmt;
 
@@ -8,7 +9,7 @@ use crate::syntax::expression::{
 };
 
 impl Printer<'_, '_> {
-    /// An expression where any may stand.
+    /// Prints an expression in a position that accepts any expression.
     pub(super) fn expr(&mut self, expr: &Expr) -> fmt::Result {
         match expr {
             Expr::Null => self.put("NULL"),
@@ -105,7 +106,7 @@ impl Printer<'_, '_> {
         self.put(" END")
     }
 
-    /// Words that would be read as something else where a column stands are quoted.
+    /// Prints a column name, quoting words that would otherwise parse as something else.
     fn column_name(&mut self, name: &str) -> fmt::Result {
         const SPECIAL: [&str; 10] = [
             "array",
@@ -125,7 +126,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// An expression as a part of another.
+    /// Prints a subexpression.
     fn part(&mut self, expr: &Expr) -> fmt::Result {
         let is_simple = matches!(
             expr,
@@ -147,7 +148,7 @@ impl Printer<'_, '_> {
         self.put(")")
     }
 
-    /// An expression where comparisons would end it.
+    /// Prints an expression in a position that does not accept bare comparisons.
     pub(super) fn operand(&mut self, expr: &Expr) -> fmt::Result {
         let is_operand = matches!(expr, Expr::Unary(UnaryOperator::Minus, _) | Expr::Cast(..));
         match is_operand {

@@ -1,11 +1,12 @@
-//! URIs without what is secret in them.
+//! Removes secrets from URIs.
 
 use url::Url;
 
-/// What stands for a secret.
+/// The replacement for a secret.
 const REDACTED: &str = "redacted";
 
-/// Settings of a URI that are shown, in lower case: all others are taken for secrets. A new store's secret is thus never shown by mistake.
+/// The URI parameters that are shown, in lower case. All others count as secret, so a new store's
+/// secret is never shown by mistake.
 const SHOWN: [&str; 14] = [
     "auth",
     "aws_region",
@@ -23,10 +24,11 @@ const SHOWN: [&str; 14] = [
     "version",
 ];
 
-/// The URI with `redacted` in place of its password and of whatever else may be secret in it. What is no URI is kept: it holds nothing.
+/// Returns the URI with `redacted` in place of its password and any other potential secret. Text
+/// that is not a URI has no secrets and is kept.
 pub(super) fn redacted(uri: &str) -> String {
     let Ok(mut url) = Url::parse(uri) else {
-        // A URI that is malformed may still hold a password.
+        // A malformed URI may still contain a password.
         return match uri.contains(['@', '?']) {
             true => REDACTED.to_owned(),
             false => uri.to_owned(),
@@ -50,7 +52,7 @@ pub(super) fn redacted(uri: &str) -> String {
             .collect();
         url.query_pairs_mut().clear().extend_pairs(pairs);
     }
-    // `Url` gives a host a path; the text had none.
+    // `Url` appends a slash to a bare host. Remove it if the input had none.
     let text = url.to_string();
     match (text.strip_suffix('/'), uri.ends_with('/')) {
         (Some(bare), false) if url.query().is_none() => bare.to_owned(),

@@ -1,4 +1,4 @@
-//! Statements, one after the other.
+//! Prints each kind of statement.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ impl Printer<'_, '_> {
         self.text(text)
     }
 
-    /// All of something, or one of it.
+    /// Prints the `all` form, or the `one` form with `name`.
     fn all_or_one(&mut self, all: &str, one: &str, name: Option<&Str>) -> fmt::Result {
         match name {
             None => self.put(all),
@@ -194,7 +194,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// Sources, the cluster, users, the session.
+    /// Prints statements about sources, the cluster, users and the session.
     fn object(&mut self, statement: &Statement) -> fmt::Result {
         match statement {
             Statement::CreateSource(create) => self.create_source(create),

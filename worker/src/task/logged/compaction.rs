@@ -1,4 +1,4 @@
-//! Compacting a chain's layers, database by database: the source says what they come to.
+//! Compacts a chain's layers database by database. The source computes the merged result.
 
 use holdfast_proto::SpanWork;
 use holdfast_source::{LoggedCompaction, Notes};
@@ -12,7 +12,7 @@ use crate::task::halt::Halt;
 use crate::task::layers::job_layers;
 use crate::task::plan_batches::PlanBatches;
 
-/// A span for each database that the last of the merged layers has, or was made without.
+/// Plans a span for each database that the last merged layer contains or lists as missing.
 pub(super) async fn plan(context: &TaskContext, member: u32) -> Result<(), Halt> {
     let name = &context.member(member)?.name;
     let layers = job_layers(context).await?;
@@ -27,7 +27,7 @@ pub(super) async fn plan(context: &TaskContext, member: u32) -> Result<(), Halt>
         .map(|held| &held.relation)
         .filter(|relation| relation.name.is_database())
         .collect();
-    // What each of them has of the layers is not known before they are read.
+    // Each database's share of the layers is unknown until they are read.
     let bytes: u64 = manifests.map(|manifest| manifest.totals.logical.0).sum();
     let members = newest.map_or(1, |manifest| manifest.members.len());
     let each = bytes / (databases.len() * members).max(1) as u64;
@@ -40,7 +40,7 @@ pub(super) async fn plan(context: &TaskContext, member: u32) -> Result<(), Halt>
     batches.finish().await
 }
 
-/// Merges what the layers have of a database.
+/// Merges one database's data from the layers.
 pub(super) async fn run(
     context: &TaskContext,
     spec: &BackupSpec,

@@ -1,4 +1,4 @@
-//! How the objects of a backup are made: only its source can read that.
+//! Reads the object definitions of a backup, which only its source can interpret.
 
 use bytes::Bytes;
 use holdfast_proto::to_json;
@@ -9,7 +9,8 @@ use super::restore_check::open_without_job;
 use crate::bounds::CHECK_BYTES;
 use crate::core::Core;
 
-/// The definitions as of the last layer that a restore would read, as JSON of [`Definitions`].
+/// Returns the definitions as of the last layer that a restore would read, as the JSON of
+/// [`Definitions`].
 pub(crate) async fn definitions(
     shared: &Core,
     source: &dyn LoggedSource,
@@ -23,7 +24,7 @@ pub(crate) async fn definitions(
     ))
 }
 
-/// The first of them, of at most about so many bytes.
+/// Encodes as many leading definitions as fit into about `most` bytes.
 fn listed(objects: Vec<ObjectDefinition>, most: usize) -> Bytes {
     let count = objects.len();
     let mut room = most;

@@ -1,4 +1,4 @@
-//! An object while it is written: it is packed off the event loop, while the source reads on.
+//! An object under construction. It is packed off the event loop while the source keeps reading.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -10,7 +10,7 @@ use std::task::Poll;
 use super::misused;
 use crate::bounds::LOGGED_OBJECT_MOST;
 
-/// What is written of an object so far.
+/// The data written to an object so far.
 struct Contents<W> {
     writer: W,
     chunks: Vec<Bytes>,
@@ -36,11 +36,11 @@ impl<W> Contents<W> {
 enum DraftState<W> {
     Ready(Contents<W>),
     Packing(BoxFuture<'static, Result<Contents<W>, Fault>>),
-    /// A call was given up, or failed.
+    /// A call was abandoned or failed.
     Lost,
 }
 
-/// An object of rows that is being packed. One piece of work is under way at most, and the next one
+/// A row object that is being packed. At most one packing step runs at a time, and the next one
 /// waits for it.
 pub(super) struct ObjectDraft<W> {
     env: Env,
@@ -68,7 +68,8 @@ impl<W: Send + 'static> ObjectDraft<W> {
         }
     }
 
-    /// Begins a piece of work that gives finished bytes, when the one before has ended. How it ends shows in the next call.
+    /// Starts a packing step once the previous one has ended. The step returns finished bytes. Its
+    /// outcome surfaces in the next call.
     pub(super) async fn begin(
         &mut self,
         work: impl FnOnce(&mut W) -> Result<Bytes, Fault> + Send + 'static,
@@ -84,7 +85,7 @@ impl<W: Send + 'static> ObjectDraft<W> {
             env.blocking(work).await
         };
         let mut packing = packing.boxed();
-        // It is under way once it was polled.
+        // Polling the future once starts it.
         self.state = match futures::poll!(&mut packing) {
             Poll::Ready(contents) => DraftState::Ready(contents?),
             Poll::Pending => DraftState::Packing(packing),
@@ -92,7 +93,8 @@ impl<W: Send + 'static> ObjectDraft<W> {
         Ok(())
     }
 
-    /// The bytes of the object, and what `finish` makes of its writer along with the last of them; `None` if `finish` says so.
+    /// Returns the object's bytes and the summary that `finish` returns with the last chunk.
+    /// Returns `None` if `finish` does.
     pub(super) async fn finish<S: Send + 'static>(
         mut self,
         finish: impl FnOnce(W) -> Result<Option<(Bytes, S)>, Fault> + Send + 'static,

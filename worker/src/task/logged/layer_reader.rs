@@ -22,13 +22,13 @@ use crate::task::halt::Halt;
 use crate::task::layers::{JobLayers, job_layers};
 use crate::task::restore_plan::restore_member;
 
-/// The layers of a job, as one member reads them.
+/// A reader for one member's data in a job's layers.
 #[derive(Clone)]
 pub(super) struct JobLayerReader {
     layers: Arc<JobLayers>,
     member: MemberName,
     gate: Gate,
-    /// Told of what is read: a long load moves.
+    /// Records the bytes read, so that a long load shows progress.
     activity: Activity,
 }
 
@@ -43,7 +43,7 @@ impl JobLayerReader {
         })
     }
 
-    /// The layers that a restore would read, though there is no task.
+    /// Creates a reader for the layers that a restore would read, without a task.
     pub(super) fn without_task(shared: &Core, layers: JobLayers, member: &MemberName) -> Self {
         Self {
             layers: Arc::new(layers),
@@ -172,7 +172,7 @@ impl LayerReader for JobLayerReader {
     }
 }
 
-/// Where the problems of a job go: to whoever asked for it, or to its end.
+/// Returns the sink for a job's problems. They are reported, or fail the job if it is strict.
 fn notes_of(options: &JobOptions) -> Notes {
     match options.strict {
         true => Notes::strict(),
@@ -180,7 +180,7 @@ fn notes_of(options: &JobOptions) -> Notes {
     }
 }
 
-/// A backup as its source is told of it.
+/// Builds the description of a backup that is passed to its source.
 pub(super) async fn backup_of(
     context: &TaskContext,
     spec: &BackupSpec,
@@ -214,7 +214,7 @@ pub(super) async fn backup_of(
     })
 }
 
-/// A restore as its source is told of it, and what it reads.
+/// Builds the description of a restore for its source, and the reader of its layers.
 pub(super) async fn restore_of(
     context: &TaskContext,
     spec: &RestoreSpec,
@@ -226,7 +226,7 @@ pub(super) async fn restore_of(
     Ok((restore, layer_reader))
 }
 
-/// A restore from these layers, as its source is told of it.
+/// Builds the description of a restore from these layers for its source.
 pub(super) fn restore_from(
     layer_reader: &JobLayerReader,
     spec: &RestoreSpec,
@@ -239,7 +239,7 @@ pub(super) fn restore_from(
         .last()
         .map(|layer| &layer.manifest);
     let is_end = newest.is_some_and(|manifest| spec.as_of == Position::Hlc(manifest.end));
-    // A member of several need not have all that is restored.
+    // With several members, one need not have every restored object.
     let target = newest.map_or_else(
         || spec.target.clone(),
         |manifest| manifest.narrow(from, &spec.target),

@@ -1,4 +1,4 @@
-//! Which objects a member's part of a layer consists of.
+//! Lists the objects in a member's part of a layer.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -10,18 +10,18 @@ use tokio::sync::Mutex;
 use crate::bounds::CACHED_ENTRIES;
 use crate::task::layers::JobLayers;
 
-/// The objects of a member in a layer, by relation, in the order of their ranges.
+/// A member's objects in a layer, grouped by relation and sorted by range.
 #[derive(Debug, Default)]
 struct MemberObjects {
     by_relation: BTreeMap<RelationId, Vec<ObjectRef>>,
-    /// Where each of them is.
+    /// Each object's relation and index, keyed by name.
     by_name: BTreeMap<String, (RelationId, usize)>,
 }
 
 #[derive(Debug, Clone)]
 enum Listing {
     Whole(Arc<MemberObjects>),
-    /// There are more than are kept: each question reads the file list anew.
+    /// The listing is too long to cache, so each lookup rereads the file list.
     Long,
 }
 
@@ -30,11 +30,11 @@ enum Listing {
 struct CachedListings {
     listings: BTreeMap<(usize, u16), Listing>,
     catalogs: BTreeMap<(usize, u16), Vec<Bytes>>,
-    /// First and last keys of objects of row versions, by layer and name.
+    /// The first and last keys of row-version objects, keyed by layer and name.
     keys: BTreeMap<(usize, String), Option<(Bytes, Bytes)>>,
 }
 
-/// What was read of the file lists of a job's layers, and the catalogs in them.
+/// A cache of the file lists and catalogs of a job's layers.
 #[derive(Debug, Default)]
 pub(in crate::task) struct Listings(Mutex<CachedListings>);
 
@@ -61,7 +61,7 @@ fn not_listed(name: &str) -> Fault {
 }
 
 impl JobLayers {
-    /// Where a member is in a layer.
+    /// Finds a member in a layer.
     pub(super) fn layer_member(
         &self,
         layer: usize,
@@ -80,7 +80,8 @@ impl JobLayers {
         }
     }
 
-    /// The objects that a question picks, in the order of their ranges.
+    /// Returns the objects that match a predicate, sorted by range. Returns `None` if there are
+    /// more than `most`.
     async fn pick(
         &self,
         layer_member: LayerMember,
@@ -107,7 +108,7 @@ impl JobLayers {
         }
         let mut objects = MemberObjects::default();
         for (relation, mut entries) in found {
-            // Those of one range stay in the order in which they were written.
+            // The sort is stable, so objects of one range keep their write order.
             entries.sort_by(|left, right| left.0.cmp(&right.0));
             for (at, (_, object)) in entries.iter().enumerate() {
                 objects.by_name.insert(object.name.clone(), (relation, at));
@@ -130,7 +131,7 @@ impl JobLayers {
         Ok(listing)
     }
 
-    /// The objects that the spans of a relation wrote.
+    /// Returns the objects that a relation's spans wrote.
     pub(super) async fn objects_of(
         &self,
         layer_member: LayerMember,
@@ -147,7 +148,7 @@ impl JobLayers {
         Ok(objects.unwrap_or_default())
     }
 
-    /// Objects by their names, in the order of these.
+    /// Returns the named objects, in the order of `names`.
     pub(super) async fn named(
         &self,
         layer_member: LayerMember,
@@ -165,7 +166,7 @@ impl JobLayers {
         names.iter().map(|name| all.find(name)).collect()
     }
 
-    /// An object by its name.
+    /// Returns the object with this name.
     pub(super) async fn one_named(
         &self,
         layer_member: LayerMember,
@@ -175,7 +176,7 @@ impl JobLayers {
         found.into_iter().next().ok_or_else(|| not_listed(name))
     }
 
-    /// The first and the last key of an object of row versions; `None` if it has none.
+    /// Returns the first and last key of a row-version object, or `None` if it is empty.
     pub(super) async fn keys_of(
         &self,
         layer_member: LayerMember,
@@ -196,7 +197,8 @@ impl JobLayers {
         Ok(keys)
     }
 
-    /// The catalogs of a member's databases: of each the last object that its settling span wrote.
+    /// Returns the catalogs of a member's databases. Each is the last object that the database's
+    /// settling span wrote.
     pub(super) async fn catalogs(&self, layer_member: LayerMember) -> Result<Vec<Bytes>, Fault> {
         let key = (layer_member.layer, layer_member.member);
         if let Some(found) = self.listings.0.lock().await.catalogs.get(&key) {
@@ -209,7 +211,7 @@ impl JobLayers {
         let relations = member.iter().flat_map(|member| &member.relations);
         let databases = relations.filter(|held| held.relation.name.is_database());
         let mut catalogs = Vec::new();
-        // One that the layer was made without stands there as dropped.
+        // A database that is missing from the layer is recorded as dropped.
         for held in databases.filter(|held| held.relation.dropped_at.is_none()) {
             let name = &held.relation.name;
             let objects = self.objects_of(layer_member, held.relation.id).await?;

@@ -1,4 +1,4 @@
-//! Merging objects of row versions: all of them, by key, the newest first.
+//! Merges row-version objects, returning every version in key order, newest first.
 
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
@@ -15,7 +15,7 @@ use crate::bounds::{KEYS_AHEAD, MERGE_BATCH, MERGED_RUNS};
 use crate::task::layers::JobLayers;
 use crate::task::merge_reader::into_row;
 
-/// Objects that do not overlap, in the order of their keys: one of them is open at a time.
+/// Non-overlapping objects in key order. One is open at a time.
 struct ObjectRun {
     objects: VecDeque<ObjectRef>,
     open: Option<BoxStream<'static, Result<Vec<Entry>, Fault>>>,
@@ -32,7 +32,7 @@ pub(super) struct ObjectMerge {
 }
 
 impl ObjectMerge {
-    /// Looks at every object's first and last key, and arranges them.
+    /// Reads every object's first and last key, and arranges the objects into runs.
     pub(super) async fn open(
         layers: &JobLayers,
         place: LayerMember,
@@ -96,7 +96,7 @@ impl ObjectMerge {
         })
     }
 
-    /// All of it. The versions of a key may be in more than one batch: there is no limit to how many a key has.
+    /// Streams all rows. A key can have any number of versions, so they may span several batches.
     pub(super) fn into_stream(self) -> BoxStream<'static, Result<RowBatch, Fault>> {
         stream::try_unfold(self, |mut merge| async move {
             let batch = merge.batch().await?;
@@ -119,7 +119,7 @@ impl ObjectMerge {
         Ok(rows)
     }
 
-    /// The first entry of all.
+    /// Returns the smallest entry across all runs.
     async fn next(&mut self) -> Result<Option<Entry>, Fault> {
         let mut first: Option<(usize, &Entry)> = None;
         for at in 0..self.runs.len() {
@@ -142,7 +142,7 @@ impl ObjectMerge {
 }
 
 impl ObjectRun {
-    /// Reads on if nothing is there.
+    /// Reads more entries if none are buffered.
     async fn fill(
         &mut self,
         store: &CollectionStore,

@@ -1,15 +1,18 @@
-//! Tasks of sources whose history is a log ([`holdfast_source::LoggedSource`]): the source reads and writes, and the worker gives it what
-//! it puts its objects into ([`span_writer`]) and takes them from ([`layer_reader`]), and tells the leader.
+//! Tasks of log-based sources ([`holdfast_source::LoggedSource`]). The source does the reading and
+//! writing. The worker provides the object writer ([`span_writer`]) and reader ([`layer_reader`]),
+//! and reports to the leader.
 //!
-//! A compaction asks the source too, but its members are not asked for anything ([`compaction`]).
+//! A compaction also uses the source's code, but contacts no member ([`compaction`]).
 //!
 //! # Concurrency
-//! The source's call is the flow: it is dropped when the task is told to stop, but not in the middle of a write to the collection.
+//! The call into the source is the task's flow. It is dropped when the task is stopped, but not
+//! during a write to the collection.
 //!
 //! # Memory
-//! An object that is written is in memory as stored until it is put, and what the source gave last besides, which is packed while it reads on; the
-//! source ends it when it has a part's size. Of an object of tuples
-//! that is read a block is in memory, of objects of row versions some blocks each.
+//! An object stays in memory in its stored form until it is uploaded. So does the source's latest
+//! input, which is packed while the source reads on. The source ends an object when it reaches the
+//! part size. Reading needs one block of a tuple object, or a few blocks of each row-version
+//! object.
 
 mod compaction;
 mod definitions;
@@ -39,7 +42,7 @@ use holdfast_types::{BackupSpec, ErrorCode, Fault, RestoreSpec};
 use super::context::TaskContext;
 use super::halt::Halt;
 
-/// Does a task of a backup.
+/// Runs a task of a backup.
 pub(super) async fn back_up(
     context: &TaskContext,
     spec: &BackupSpec,
@@ -53,7 +56,7 @@ pub(super) async fn back_up(
     }
 }
 
-/// Does a task of a compaction.
+/// Runs a task of a compaction.
 pub(super) async fn compact(
     context: &TaskContext,
     spec: &BackupSpec,
@@ -66,7 +69,7 @@ pub(super) async fn compact(
     }
 }
 
-/// Does a task of a restore.
+/// Runs a task of a restore.
 pub(super) async fn restore(
     context: &TaskContext,
     spec: &RestoreSpec,
@@ -87,13 +90,13 @@ fn unknown(job: &str) -> Halt {
     ))
 }
 
-/// The error of a source that does not keep to its contract.
+/// Returns the error for a source that violates its contract.
 fn misused(what: &str) -> Fault {
     Fault::new(ErrorCode::Internal, format!("the source {what}"))
         .hint("this is a defect of holdfast: please report it")
 }
 
-/// The relation of a span: only its plan knows it.
+/// Returns a span's relation from the grant. Only the plan knows it.
 fn relation_of(span: &holdfast_proto::SpanWork) -> Result<&holdfast_types::Relation, Fault> {
     span.record.as_ref().ok_or_else(|| {
         Fault::new(

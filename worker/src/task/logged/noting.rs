@@ -1,4 +1,4 @@
-//! Telling the leader what a source noted.
+//! Forwards a source's notes to the leader.
 
 use holdfast_proto::LeaseReportBody;
 use holdfast_source::{Note, Notes};
@@ -8,13 +8,14 @@ use std::time::Duration;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 
-/// How often one looks for notes: a worker that dies takes those since then along.
+/// The polling interval for notes. If a worker dies, the notes since the last poll are lost.
 const TOLD_EVERY: Duration = Duration::from_secs(2);
 
-/// Bytes of one text at most, as many as a job keeps. Statements are long, and a leader refuses a report of more than 1 MiB, which ends the task.
+/// The maximum length of a note in bytes, which is as much as a job stores. Statements can be long,
+/// and the leader refuses a report of more than 1 MiB, which ends the task.
 const LONGEST: usize = 600;
 
-/// Tells the leader what was noted since the last time. No other report of the task may be under way.
+/// Reports the notes added since the last call. No other report of the task may be in flight.
 pub(super) async fn tell(context: &TaskContext, notes: &Notes) -> Result<(), Halt> {
     let noted = notes.take_all();
     if noted.is_empty() {
@@ -23,12 +24,12 @@ pub(super) async fn tell(context: &TaskContext, notes: &Notes) -> Result<(), Hal
     context.report(&context.reporter(), report_of(noted)).await
 }
 
-/// The report, with texts as long as a job keeps them.
+/// Builds the report, truncating each text to the length that a job stores.
 fn report_of(noted: Vec<Note>) -> LeaseReportBody {
     let (mut notes, mut problems) = (Vec::new(), Vec::new());
     for note in noted {
         let (mut text, is_problem) = (note.text, note.is_problem);
-        // They are shown with the job.
+        // Log at debug level only, because notes are shown with the job.
         tracing::debug!(note = text, is_problem, "noted");
         text.truncate(text.floor_char_boundary(LONGEST));
         match is_problem {
@@ -39,7 +40,8 @@ fn report_of(noted: Vec<Note>) -> LeaseReportBody {
     LeaseReportBody::Notes { notes, problems }
 }
 
-/// Does something that reports nothing by itself, and tells the leader what is noted meanwhile, also if it fails.
+/// Runs work that sends no reports of its own, and forwards its notes to the leader, even if it
+/// fails.
 pub(super) async fn noting<T>(
     context: &TaskContext,
     notes: &Notes,

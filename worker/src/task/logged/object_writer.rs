@@ -27,11 +27,11 @@ pub(super) struct SpanObjects {
     path: LayerPath,
     failure: SpanFailure,
     sequence: AtomicU32,
-    /// Objects that were begun and not ended.
+    /// The number of objects that are begun but not ended.
     open: AtomicUsize,
-    /// What the next checkpoint brings.
+    /// The progress to report with the next checkpoint.
     pending: Mutex<SpanProgress>,
-    /// Held by whoever writes to the collection, and by one alone who waits for all of them.
+    /// Held shared during each write to the collection, and exclusively to wait for all writes.
     writing: Arc<RwLock<()>>,
 }
 
@@ -67,7 +67,7 @@ impl SpanObjects {
         (self.store.clone(), self.path.clone())
     }
 
-    /// Whether an object was begun and not ended.
+    /// Returns whether any object is begun but not ended.
     pub(super) fn are_open(&self) -> bool {
         self.open.load(Ordering::SeqCst) > 0
     }
@@ -76,7 +76,7 @@ impl SpanObjects {
         Arc::clone(&self.writing)
     }
 
-    /// Changes what the next checkpoint brings.
+    /// Modifies the progress for the next checkpoint.
     pub(super) fn pending<T>(&self, change: impl FnOnce(&mut SpanProgress) -> T) -> T {
         change(&mut self.pending.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -97,7 +97,7 @@ impl SpanObjects {
         Ok(name)
     }
 
-    /// Waits for a write. The task is not stopped in the middle of it.
+    /// Awaits an upload. The task is not stopped in the middle of it.
     pub(super) async fn put(
         &self,
         name: DataName,
@@ -118,7 +118,7 @@ impl SpanObjects {
     }
 }
 
-/// An object that was begun, until it is in the collection or given up.
+/// An object that is begun but not yet uploaded or abandoned.
 struct PendingObject {
     draft: ObjectDraft<TupleFileWriter>,
     counted: OpenGuard,
@@ -140,8 +140,8 @@ impl Drop for OpenGuard {
     }
 }
 
-/// Writes objects of rows, in parallel with other writers of the span. A call that fails, or is
-/// given up, ends the span.
+/// Writes objects of rows, in parallel with other writers of the span. A failed or abandoned call
+/// ends the span.
 pub(super) struct ObjectWriter {
     objects: Arc<SpanObjects>,
     open: Option<PendingObject>,

@@ -1,4 +1,4 @@
-//! Planning a backup of one member: the hold is placed, and the member is cut.
+//! Plans the backup of one member: places the hold and splits the member into spans.
 
 use holdfast_source::PLANNED_BYTES;
 use holdfast_types::{BackupSpec, DatabaseName, ErrorCode, Fault};
@@ -50,7 +50,7 @@ pub(super) async fn run(context: &TaskContext, spec: &BackupSpec, member: u32) -
             batches.span(planned.relation.id, range, *weight).await?;
         }
     }
-    // One member of several may have nothing of what is backed up.
+    // With several members, one may have none of the targets.
     if settling.is_empty() && !(backup.partial && others.is_empty()) {
         return Err(broken(&name.to_string(), "names no database to settle"));
     }

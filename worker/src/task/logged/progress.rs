@@ -1,4 +1,5 @@
-//! How far a span is, and why it ended: what a source says of its progress, checked, and told to the leader.
+//! Tracks a span's progress and failure. It validates the progress that a source reports, and
+//! forwards it to the leader.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -16,12 +17,12 @@ use crate::task::halt::Halt;
 use crate::task::reporter::Reporter;
 use crate::task::stage::StageHandle;
 
-/// Why a span cannot go on, if it cannot. Clones share it.
+/// The reason why a span cannot continue, if any. Clones share it.
 ///
 /// # Invariants
-/// * **An error is the end.** Whatever failed once fails from then on, so that a source that overlooks an error cannot have something
-///   counted that lacks a piece.
-/// * **A call that was given up is an error**: what it was writing is lost.
+/// * **Errors are final.** After one failure every call fails, so a source that ignores an error
+///   cannot commit incomplete data.
+/// * **An abandoned call is an error**, because the data it was writing is lost.
 #[derive(Clone, Default)]
 pub(super) struct SpanFailure(Arc<Mutex<Option<Halt>>>);
 
@@ -30,7 +31,8 @@ impl SpanFailure {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins a call of the source: none may come after an error, while the caller's last one did not return, or behind a closed gate.
+    /// Starts a call from the source. Fails after an error, if the caller's previous call did not
+    /// return, or if the gate is closed.
     pub(super) fn enter(&self, is_busy: bool, context: &TaskContext) -> Result<(), Fault> {
         if let Some(halt) = &*self.lock() {
             return Err(told(halt));
@@ -42,35 +44,36 @@ impl SpanFailure {
         refusal.map_err(|fault| self.halted(fault.into()))
     }
 
-    /// Remembers why the span cannot go on; the error is for the source.
+    /// Records why the span cannot continue, and returns the error for the source.
     pub(super) fn halted(&self, halt: Halt) -> Fault {
         told(self.lock().get_or_insert(halt))
     }
 }
 
-/// Checkpoints of one span.
+/// The checkpoints of one span.
 ///
 /// # Invariants
 /// * Those of [`SpanFailure`].
-/// * **Checkpoints go forward, and stay within the span.** The ledger cannot tell, for it sees sealed bounds.
+/// * **Checkpoints advance and stay within the span.** The ledger cannot check this, because it
+///   sees only sealed bounds.
 pub(super) struct Checkpoints {
     context: TaskContext,
-    /// What the span is about, for people.
+    /// A description of the span, for display.
     doing: String,
     reporter: StageHandle<Reporter>,
-    /// Told with the next checkpoint.
+    /// The notes to report with the next checkpoint.
     notes: Notes,
     frontier: Frontier,
-    /// What is not done, in clear.
+    /// The remaining range, unencrypted.
     rest: KeyRange,
-    /// Whether a call of the source is under way.
+    /// Whether a call from the source is in progress.
     is_busy: bool,
     is_done: bool,
     failure: SpanFailure,
 }
 
 impl Checkpoints {
-    /// Of a span whose bounds, from the frontier on, are `rest` in clear.
+    /// Creates the checkpoints of a span. `rest` is its unencrypted range from the frontier on.
     pub(super) fn of(
         context: &TaskContext,
         span: &SpanWork,
@@ -91,12 +94,13 @@ impl Checkpoints {
         }
     }
 
-    /// Why the span cannot go on, for others that work on it.
+    /// Returns the span's shared failure state, for its other writers.
     pub(super) fn failure(&self) -> SpanFailure {
         self.failure.clone()
     }
 
-    /// Begins a call of the source: none may come after an error, after the last checkpoint, or behind a closed gate.
+    /// Starts a call from the source. Fails after an error, after the last checkpoint, or if the
+    /// gate is closed.
     pub(super) fn enter(&mut self) -> Result<(), Fault> {
         self.failure.enter(self.is_busy, &self.context)?;
         if self.is_done {
@@ -107,19 +111,20 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// Ends a call of the source.
+    /// Ends a call from the source.
     pub(super) fn leave<T>(&mut self, outcome: Result<T, Fault>) -> Result<T, Fault> {
         self.is_busy = false;
         self.context.activity.doing(self.doing.as_str());
         outcome.map_err(|fault| self.halted(Halt::from(fault)))
     }
 
-    /// Remembers why the span cannot go on; the error is for the source.
+    /// Records why the span cannot continue, and returns the error for the source.
     pub(super) fn halted(&mut self, halt: Halt) -> Fault {
         self.failure.halted(halt)
     }
 
-    /// Tells the leader of everything up to `upto`, and waits until it counts. Inside a call.
+    /// Reports everything up to `upto` to the leader, and waits for the commit. Use it only inside
+    /// a call.
     pub(super) async fn commit(
         &mut self,
         upto: Option<Bytes>,
@@ -147,14 +152,15 @@ impl Checkpoints {
         }
     }
 
-    /// Tells the leader of some of the relations that the span has found; the others come with the last checkpoint. Inside a call.
+    /// Reports some of the relations that the span found. The rest go with the last checkpoint. Use
+    /// it only inside a call.
     pub(super) async fn held(&mut self, relations: Vec<Relation>) -> Result<(), Fault> {
         let body = LeaseReportBody::Held { relations };
         let told = self.context.report(&self.reporter, body).await;
         told.map_err(|halt| self.halted(halt))
     }
 
-    /// How the span ended: what the source said counts for nothing if the span had failed before.
+    /// Returns the span's outcome. An earlier failure overrides the source's result.
     pub(super) fn conclude(self, outcome: Result<(), Halt>) -> Result<(), Halt> {
         let halt = self.failure.lock().take();
         match (halt, outcome) {
@@ -170,7 +176,7 @@ impl Checkpoints {
     }
 }
 
-/// A halt, as the source is told of it.
+/// Converts a halt into the error that the source sees.
 fn told(halt: &Halt) -> Fault {
     match halt {
         Halt::Failed(fault) => fault.clone(),

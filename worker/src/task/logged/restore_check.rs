@@ -1,4 +1,4 @@
-//! What a restore would make of every object, before there is a job.
+//! Predicts a restore's outcome for every object, without creating a job.
 
 use holdfast_source::{LoggedSource, MemberCheck};
 use holdfast_types::{Fault, JobId, JobSpec, RestoreSpec};
@@ -9,10 +9,10 @@ use crate::task::context::envelope;
 use crate::task::layers::JobLayers;
 use crate::task::restore_plan::restore_member;
 
-/// A restore that is only looked at has no job: nothing is made, so that nothing is named by it.
+/// The placeholder job id of a dry run. A dry run creates nothing, so no name uses it.
 const NO_JOB: JobId = JobId(0);
 
-/// Asks a member what a restore would make there. Nothing is changed.
+/// Asks a member what a restore would create there, without changing anything.
 pub(crate) async fn check_restore(
     shared: &Core,
     source: &dyn LoggedSource,
@@ -24,7 +24,7 @@ pub(crate) async fn check_restore(
     source.check_restore(&restore, &layer_reader).await
 }
 
-/// The layers that a restore would read, of one member of the backup.
+/// Opens the layers that a restore would read for one member of the backup.
 pub(super) async fn open_without_job(
     shared: &Core,
     spec: &RestoreSpec,

@@ -1,4 +1,4 @@
-//! The end of a restore on one member: it becomes visible, or goes.
+//! Ends a restore on one member, by publishing or discarding it.
 
 use holdfast_types::RestoreSpec;
 

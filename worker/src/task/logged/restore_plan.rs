@@ -1,4 +1,5 @@
-//! Planning the restore of one member: what the rows go into is made, and the work is cut.
+//! Plans the restore of one member: creates the objects that receive the rows, and splits the work
+//! into spans.
 
 use holdfast_types::{ErrorCode, Fault, RestoreSpec};
 

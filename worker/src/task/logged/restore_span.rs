@@ -1,4 +1,4 @@
-//! Restoring one span.
+//! Restores one span.
 
 use holdfast_proto::SpanWork;
 use holdfast_types::RestoreSpec;
@@ -23,7 +23,7 @@ pub(super) async fn run(
     let doing = format!("loading {} on member {member}", relation.name);
     let mut progress = Checkpoints::of(context, span, range.clone(), &doing, &restore.notes);
     let loading = source.load(&restore, relation, range, &layer_reader, &mut progress);
-    // A load writes to the member alone, which takes back what nobody waits for.
+    // A load writes only to the member, which rolls back abandoned writes.
     let outcome = context.drive(&doing, &RwLock::new(()), loading).await;
     progress.conclude(outcome)
 }

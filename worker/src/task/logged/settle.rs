@@ -1,4 +1,4 @@
-//! Settling a database, when all other spans of its member are done.
+//! Settles a database after all other spans of its member are done.
 
 use holdfast_proto::SpanWork;
 use holdfast_types::{BackupSpec, KeyRange};
@@ -25,7 +25,7 @@ pub(super) async fn run(
     let mut layer_writer =
         SpanWriter::new(context, store, spec, span, KeyRange::all(), &doing, notes);
     let writing = layer_writer.writing();
-    // A settling span reports nothing before its end, so that notes can be told meanwhile.
+    // A settling span reports nothing before its end, so notes can be sent meanwhile.
     let settling = source.settle(&backup, relation, &span.planned, &mut layer_writer);
     let settling = context.drive(&doing, &writing, settling);
     let found = noting(context, notes, &doing, settling).await;

@@ -1,4 +1,4 @@
-//! Backing up one span of a relation.
+//! Backs up one span of a relation.
 
 use holdfast_proto::SpanWork;
 use holdfast_types::BackupSpec;

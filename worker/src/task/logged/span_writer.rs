@@ -22,22 +22,22 @@ use crate::task::backup_span::note;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 
-/// The level at which catalogs are compressed: they are small, and mostly text.
+/// The compression level for catalogs, which are small and mostly text.
 const CATALOG_LEVEL: i32 = 3;
 
 /// Writes the objects and the checkpoints of one span.
 pub(super) struct SpanWriter {
     objects: Arc<SpanObjects>,
     checkpoints: Checkpoints,
-    /// Whether the span is one step, whose only checkpoint comes after it.
+    /// Whether this is a settling span, which has a single checkpoint at its end.
     settles: bool,
-    /// Its own writer of rows.
+    /// The span's own row writer.
     tuples: ObjectWriter,
     rows: Option<ObjectDraft<SpanFileWriter>>,
 }
 
 impl SpanWriter {
-    /// Of a span whose bounds, from the frontier on, are `rest` in clear.
+    /// Creates the writer of a span. `rest` is its unencrypted range from the frontier on.
     pub(super) fn new(
         context: &TaskContext,
         store: CollectionStore,
@@ -59,7 +59,7 @@ impl SpanWriter {
         }
     }
 
-    /// What is held while something is written to the collection.
+    /// Returns the lock that is held during writes to the collection.
     pub(super) fn writing(&self) -> Arc<RwLock<()>> {
         self.objects.writing()
     }
@@ -75,7 +75,7 @@ impl SpanWriter {
         context.drive(doing, &writing, self.settle(found?)).await
     }
 
-    /// The last checkpoint of a settling span.
+    /// Commits the final checkpoint of a settling span.
     async fn settle(&mut self, found: SettledDatabase) -> Result<(), Fault> {
         self.checkpoints.enter()?;
         let outcome = self.commit_settled(found).await;
@@ -91,7 +91,8 @@ impl SpanWriter {
                 "has settled a database without a catalog at the end",
             ));
         }
-        // The catalog has the definitions; the ledger is no place for more than how many rows there are, and what is missing.
+        // The catalog has the definitions. The ledger should store only row counts and missing
+        // objects.
         let relations = found.relations.into_iter().map(|relation| Relation {
             definition: match HeldRows::of_definition(&relation.definition) {
                 Some(held) => held.definition(),
@@ -117,7 +118,7 @@ impl SpanWriter {
         self.checkpoints.commit(None, progress).await
     }
 
-    /// How the span ended.
+    /// Returns the span's outcome.
     pub(super) fn conclude(self, outcome: Result<(), Halt>) -> Result<(), Halt> {
         self.checkpoints.conclude(outcome)
     }

@@ -1,4 +1,4 @@
-//! The collection of a test, and layers in it.
+//! A test's collection and its layers.
 
 use futures::TryStreamExt;
 use holdfast_collection::{CollectionStore, CollectionUri, PartName, StoreProvider, SystemStores};
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use super::CLUSTER;
 
-/// Stores in memory that can be told to refuse puts.
+/// In-memory stores that can be made to reject puts.
 #[derive(Debug)]
 pub(crate) struct TestStores {
     inner: SystemStores,
@@ -46,12 +46,12 @@ impl TestStores {
         }
     }
 
-    /// What happens to every put from now on.
+    /// Applies `injection` to every later put.
     pub(crate) fn inject(&self, injection: Injection) {
         *self.plan.0.lock().expect("the lock") = injection;
     }
 
-    /// Every put takes so long from now on.
+    /// Delays every later put by `delay`.
     pub(crate) fn slow_down(&self, delay: Duration) {
         self.inject(Injection {
             delay,
@@ -93,7 +93,7 @@ impl Collection {
         }
     }
 
-    /// The keys of all objects, sorted.
+    /// Returns the sorted keys of all objects.
     pub(crate) async fn objects(&self) -> Vec<String> {
         let listed: Vec<_> = self.objects.list(None).try_collect().await.expect("lists");
         let mut keys: Vec<String> = listed
@@ -114,12 +114,12 @@ impl Collection {
         self.objects.put(&at, bytes.into()).await.expect("put");
     }
 
-    /// Takes an object away.
+    /// Deletes an object.
     pub(crate) async fn remove(&self, key: &str) {
         self.objects.delete(&Path::from(key)).await.expect("gone");
     }
 
-    /// All entries of an object.
+    /// Returns all entries of an object.
     pub(crate) async fn entries(&self, spec: &BackupSpec, object: &ObjectRef) -> Vec<Entry> {
         let file = self.store.get_verified(&spec.path, object).await;
         let reader = SpanFileReader::open(file.expect("there")).expect("a span file");
@@ -127,7 +127,7 @@ impl Collection {
         blocks.flat_map(|block| block.expect("sound")).collect()
     }
 
-    /// Makes a layer of what workers reported, as the leader would.
+    /// Commits a layer from the workers' reports, as the leader would.
     pub(crate) async fn commit(
         &self,
         job: JobId,
@@ -145,7 +145,7 @@ impl Collection {
             .await
     }
 
-    /// The same with an end that is known now, by the member's count and by the clock.
+    /// Commits a layer whose end was found late, given as the member's position and as a time.
     pub(crate) async fn commit_until(
         &self,
         job: JobId,

@@ -1,4 +1,4 @@
-//! Jobs: what a leader does with them.
+//! Drives jobs as a leader does.
 
 use holdfast_format::{Layer, ManifestEntry};
 use holdfast_proto::{Lease, LeaseReport, LeaseReportBody, SpanWork, Work};
@@ -13,7 +13,7 @@ use super::{Conversation, DATABASE, PART, World, at, backup, checkpoint, grant, 
 
 const FULL: &str = "2026/11/24-010000.00";
 
-/// A full backup, or the incremental on a layer.
+/// Returns the specification of a full backup, or of an incremental on `parent`.
 pub(crate) fn spec(parent: Option<&CommittedLayer>, history: bool) -> BackupSpec {
     let path = match parent {
         None => LayerPath::full(FULL),
@@ -33,7 +33,7 @@ pub(crate) fn spec(parent: Option<&CommittedLayer>, history: bool) -> BackupSpec
     }
 }
 
-/// A layer and where it ended.
+/// A layer and its end.
 pub(crate) struct CommittedLayer {
     pub(crate) layer: Layer,
     pub(crate) path: LayerPath,
@@ -42,7 +42,7 @@ pub(crate) struct CommittedLayer {
     pub(crate) depth: usize,
 }
 
-/// Gives tasks of one job, one after another.
+/// Grants the tasks of one job in sequence.
 pub(crate) struct Job {
     id: u64,
     spec: JobSpec,
@@ -76,7 +76,7 @@ impl Job {
         self.plan_by(leader, 1 << 20).await
     }
 
-    /// Plans with spans of about so many bytes.
+    /// Plans with spans of about `span_size` bytes.
     pub(crate) async fn plan_by(
         &mut self,
         leader: &mut Conversation,
@@ -130,7 +130,7 @@ impl From<RestoreSpec> for JobSpecOf {
     }
 }
 
-/// A planned span from a frontier on, as the leader grants it.
+/// Returns the work for a planned span from `frontier` on, as the leader grants it.
 pub(crate) fn work(planned: &PlannedSpan, relations: &[Relation], frontier: &SealedBytes) -> Work {
     let record = relations
         .iter()
@@ -150,7 +150,7 @@ pub(crate) fn work(planned: &PlannedSpan, relations: &[Relation], frontier: &Sea
     })
 }
 
-/// The objects of a span's checkpoints, as the manifest lists them.
+/// Returns the manifest entries for the objects in a span's checkpoints.
 pub(crate) fn entries(planned: &PlannedSpan, reports: &[LeaseReport]) -> Vec<ManifestEntry> {
     let open = |sealed: &SealedBytes| key().open_bound(sealed).expect("opens").into();
     reports
@@ -182,7 +182,7 @@ pub(crate) fn settled(report: &LeaseReport) -> SettledDatabase {
     }
 }
 
-/// What a verification found, which must have gone on to the end of its span.
+/// Returns the findings of a verification, which must have reached the end of its span.
 pub(crate) fn findings(reports: &[LeaseReport]) -> Findings {
     let mut all = Findings::default();
     for report in reports {
@@ -289,7 +289,7 @@ pub(crate) fn restore(layers: &[&CommittedLayer], as_of: Hlc) -> RestoreSpec {
     }
 }
 
-/// Restores from beginning to end, and undoes it: the rows that were there in between.
+/// Runs a complete restore and then reverts it. Returns the rows that it had restored.
 pub(crate) async fn restored(
     world: &World,
     leader: &mut Conversation,
@@ -332,7 +332,7 @@ pub(crate) async fn restored(
     rows
 }
 
-/// Eight pages of ten rows.
+/// Fills the source with eight pages of ten rows.
 pub(crate) fn fill_log(world: &World) {
     for number in 0..80 {
         world.log.write(number, Some(number));

@@ -1,4 +1,4 @@
-//! A leader that says what a test wants.
+//! A leader that tests script.
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::CLUSTER;
 
-/// Heartbeats and leases of tests, in milliseconds.
+/// The heartbeat interval of tests, in milliseconds. The next constant is the lease duration.
 const HEARTBEAT: u64 = 200;
 const LEASE: u64 = 2000;
 
@@ -79,7 +79,7 @@ impl Leader {
         }
     }
 
-    /// The next stream, after its Hello.
+    /// Returns the next stream after receiving its Hello.
     pub(crate) async fn greeted(&self) -> Conversation {
         self.conversations
             .lock()
@@ -89,7 +89,7 @@ impl Leader {
             .expect("the server lives")
     }
 
-    /// The next stream, welcomed.
+    /// Returns the next stream after sending it a Welcome.
     pub(crate) async fn welcomed(&self) -> Conversation {
         let conversation = self.greeted().await;
         conversation.welcome(&[]).await;
@@ -101,7 +101,7 @@ pub(crate) struct Conversation {
     pub(crate) hello: v1::Hello,
     heard: mpsc::Receiver<Up>,
     outbound: mpsc::Sender<Result<v1::LeaderMessage, Status>>,
-    /// Whether heartbeats are not acknowledged.
+    /// Whether heartbeats are ignored.
     deaf: Arc<AtomicBool>,
     pump: tokio::task::JoinHandle<()>,
 }
@@ -113,7 +113,7 @@ impl Drop for Conversation {
 }
 
 impl Conversation {
-    /// Acknowledges heartbeats by itself, whatever the test is doing.
+    /// Starts a conversation that acknowledges heartbeats in the background.
     fn begin(
         hello: v1::Hello,
         mut inbound: Streaming<v1::WorkerMessage>,
@@ -153,7 +153,7 @@ impl Conversation {
         }
     }
 
-    /// From now on heartbeats are not acknowledged.
+    /// Stops acknowledging heartbeats.
     pub(crate) fn turn_deaf(&self) {
         self.deaf.store(true, Ordering::SeqCst);
     }
@@ -216,12 +216,13 @@ impl Conversation {
         self.answer(report, Some(fault)).await;
     }
 
-    /// The next message that is no heartbeat; `None` when the worker has ended the stream.
+    /// Returns the next message other than a heartbeat, or `None` once the worker has closed the
+    /// stream.
     pub(crate) async fn hear(&mut self) -> Option<Up> {
         self.heard.recv().await
     }
 
-    /// The next report.
+    /// Returns the next report.
     pub(crate) async fn report(&mut self) -> LeaseReport {
         match self.hear().await {
             Some(Up::Report(report)) => LeaseReport::try_from(report).expect("legible"),
@@ -229,14 +230,14 @@ impl Conversation {
         }
     }
 
-    /// Nothing but heartbeats comes for a while.
+    /// Asserts that only heartbeats arrive for a while.
     pub(crate) async fn silence(&mut self, during: Duration) {
         if let Ok(message) = tokio::time::timeout(during, self.hear()).await {
             panic!("a message: {message:?}");
         }
     }
 
-    /// Accepts every report of a lease until its last, and gives them.
+    /// Accepts and returns every report of a lease up to its last.
     pub(crate) async fn accept_all(&mut self, lease: Lease) -> Vec<LeaseReport> {
         let mut reports = Vec::new();
         loop {

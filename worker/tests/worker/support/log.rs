@@ -1,4 +1,5 @@
-//! A database in memory whose history is a log: a table of pages that is read while it changes, and settled by its log.
+//! An in-memory log-based database. Its table is read page by page while it changes, and is then
+//! settled from its log.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,33 +19,33 @@ use tokio::sync::Semaphore;
 
 use super::{at, table};
 
-/// Rows of a page.
+/// The number of rows per page.
 const PAGE: u32 = 10;
-/// Pages of the table, and where it is cut.
+/// The number of pages in the table. The next constant is the page at which it is split.
 const PAGES: u32 = 8;
 const CUT: u32 = 4;
-/// The table, and what stands for its database.
+/// The id of the table. The next constant is that of its database.
 pub(crate) const TABLE: RelationId = RelationId((1 << 32) | 7);
 pub(crate) const DATABASE: RelationId = RelationId(1 << 32);
 
-/// What a source does that no source may.
+/// A contract violation that the source can simulate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Misuse {
-    /// Cuts a row in two, and overlooks the error.
+    /// Splits a row in two and ignores the error.
     CutsRow,
-    /// Says that it is done with an object that it has not ended.
+    /// Reports progress while an object is still open.
     LeavesOpen,
-    /// Writes rows without an object.
+    /// Writes rows without beginning an object.
     HasNoObject,
-    /// Says that it is where it began.
+    /// Reports progress at its starting position.
     StandsStill,
-    /// Says that it is behind the end of the span.
+    /// Reports progress beyond the end of the span.
     RunsAway,
     /// Returns before the end.
     LeavesEarly,
-    /// Goes on after the end.
+    /// Continues after the end.
     GoesOn,
-    /// Gives up a call, and makes another one.
+    /// Abandons a call and makes another one.
     GivesUp,
     /// Settles without a catalog.
     HasNoCatalog,
@@ -60,7 +61,7 @@ struct State {
     log: Vec<(u32, Option<u32>)>,
     holds: BTreeMap<HoldId, u64>,
     restored: BTreeMap<u32, u32>,
-    /// Rows that restores have loaded, those of unfinished attempts too.
+    /// The rows that restores have loaded, including those of unfinished attempts.
     loaded: u64,
     published: bool,
     planned: Vec<Relation>,
@@ -85,11 +86,11 @@ impl State {
     }
 }
 
-/// A logged source in memory.
+/// An in-memory log-based source.
 #[derive(Debug)]
 pub(crate) struct FakeLog {
     state: Mutex<State>,
-    /// One permit is used up by each page that is read, by each settling, and by each part that is loaded.
+    /// Each page read, settling and part load consumes one permit.
     pub(crate) permits: Semaphore,
 }
 
@@ -121,7 +122,7 @@ impl FakeLog {
         self.state().rows.clone()
     }
 
-    /// The rows after so many changes.
+    /// Returns the rows after the first `end` changes.
     pub(crate) fn rows_at(&self, end: u64) -> BTreeMap<u32, u32> {
         let mut rows = BTreeMap::new();
         for (number, value) in self.state().log.iter().take(end as usize) {
@@ -133,7 +134,7 @@ impl FakeLog {
         rows
     }
 
-    /// How many changes there were.
+    /// Returns the number of changes so far.
     pub(crate) fn end(&self) -> u64 {
         self.state().log.len() as u64
     }
@@ -143,7 +144,7 @@ impl FakeLog {
         (state.restored.clone(), state.published)
     }
 
-    /// Rows that restores have loaded so far, each time it was done.
+    /// Returns the rows that restores have loaded so far, counting repeats.
     pub(crate) fn loaded(&self) -> u64 {
         self.state().loaded
     }
@@ -152,12 +153,12 @@ impl FakeLog {
         self.state().holds.clone()
     }
 
-    /// What the settling span was told of its database.
+    /// Returns the planned relations that the settling span received.
     pub(crate) fn planned(&self) -> Vec<Relation> {
         self.state().planned.clone()
     }
 
-    /// The pages that were read.
+    /// Returns the pages that were read.
     pub(crate) fn pages(&self) -> Vec<u32> {
         self.state().pages.clone()
     }
@@ -187,7 +188,8 @@ impl FakeLog {
         bytes.into()
     }
 
-    /// The changes since a position, by key and the newest first; without history of each key only the newest.
+    /// Returns the changes since a position, by key and newest first. Without history, returns only
+    /// each key's newest change.
     fn changes(&self, after: u64, history: bool) -> (BTreeMap<u32, Vec<Row>>, u64) {
         let state = self.state();
         let mut changes: BTreeMap<u32, Vec<Row>> = BTreeMap::new();
@@ -210,7 +212,7 @@ impl FakeLog {
         (changes, state.log.len() as u64)
     }
 
-    /// What an instant of the last layer is as a position.
+    /// Converts the restore's instant in the last layer to a position.
     fn upto(restore: &LoggedRestore) -> u64 {
         match restore.as_of {
             None => u64::MAX,
@@ -222,7 +224,7 @@ impl FakeLog {
         }
     }
 
-    /// The rows that a restore is to make.
+    /// Returns the rows that a restore must produce.
     async fn final_rows(
         restore: &LoggedRestore,
         relation: RelationId,
@@ -276,7 +278,7 @@ impl FakeLog {
         match misuse {
             Misuse::CutsRow => {
                 layer_writer.begin_tuples(2).await?;
-                // The error may come with a later call.
+                // The error may surface in a later call.
                 let _ = layer_writer.tuples(row.slice(..11)).await;
                 assert!(layer_writer.end_tuples().await.is_err());
                 assert!(layer_writer.advance(None, none).await.is_err());
@@ -332,7 +334,7 @@ fn number_at(bytes: &[u8], range: Range<usize>) -> u32 {
     u32::from_be_bytes(bytes[range].try_into().expect("four bytes"))
 }
 
-/// What is on a page; the last one is open.
+/// Returns the row numbers on a page. The last page is open-ended.
 fn numbers(page: u32) -> Range<u32> {
     let end = match page + 1 < PAGES {
         true => (page + 1) * PAGE,
@@ -348,7 +350,7 @@ fn page_of(bound: &[u8], open: u32) -> u32 {
     }
 }
 
-/// The layer's end, and the objects with its changes.
+/// Parses a catalog into the layer's end and the objects with its changes.
 fn parse(catalog: &[u8]) -> (u64, Vec<String>) {
     let text = std::str::from_utf8(catalog).expect("text");
     let mut words = text.split(' ').map(str::to_owned);
@@ -356,7 +358,7 @@ fn parse(catalog: &[u8]) -> (u64, Vec<String>) {
     (end, words.collect())
 }
 
-/// Two spans, cut at a page.
+/// Returns two spans, split at a page.
 fn cut(bound: u32) -> Vec<(KeyRange, ByteCount)> {
     let bound = Bytes::copy_from_slice(&bound.to_be_bytes());
     let range = |start: &Bytes, end: &Bytes| KeyRange {
@@ -458,7 +460,7 @@ impl LoggedSource for FakeLog {
             None => self.holds()[&backup.hold],
         };
         let (changes, end) = self.changes(start, backup.history);
-        // In objects that overlap, and such that do not.
+        // Write some objects that overlap and some that do not.
         let mut names = Vec::new();
         let groups: [fn(u32) -> bool; 3] = [
             |number| number % 2 == 0 && number < 40,

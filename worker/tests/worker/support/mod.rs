@@ -1,4 +1,4 @@
-//! The worker's environment.
+//! The worker's test environment.
 
 mod chain;
 pub(crate) mod jobs;
@@ -27,7 +27,7 @@ use tokio::task::LocalSet;
 
 /// The cluster of all tests.
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
-/// Bytes of a part in tests.
+/// The part size in tests, in bytes.
 pub(crate) const PART: u64 = 4 << 10;
 
 /// The cluster key of all tests.
@@ -35,7 +35,7 @@ pub(crate) fn key() -> ClusterKey {
     ClusterKey::from_bytes(&[9; 32])
 }
 
-/// Runs a test on a `LocalSet`, with an end.
+/// Runs a test on a `LocalSet`, with a timeout.
 pub(crate) fn local(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -71,7 +71,7 @@ pub(crate) async fn connected() -> (Leader, World, Conversation) {
     (leader, world, conversation)
 }
 
-/// One worker and what it lives on.
+/// One worker with its sources and stores.
 pub(crate) struct World {
     pub(crate) source: Arc<FakeSource>,
     pub(crate) log: Arc<FakeLog>,
@@ -81,7 +81,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// A worker with so many slots that knows these coordinators.
+    /// Starts a worker with `slots` slots that knows these coordinators.
     pub(crate) async fn start(slots: u32, coordinators: &[&Leader]) -> Self {
         let env = Env::system();
         let source = Arc::new(FakeSource::default());
@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    /// Waits until nothing moves: no batch is read, no object is written.
+    /// Asserts that no batch is read and no object is written for a while.
     pub(crate) async fn assert_quiet(&self, during: Duration) {
         let before = self.activity().await;
         tokio::time::sleep(during).await;
@@ -141,7 +141,7 @@ pub(crate) fn member() -> MemberRecord {
     }
 }
 
-/// A backup into the tests' collection.
+/// Returns the specification of a backup into the test collection.
 pub(crate) fn backup(
     path: LayerPath,
     parent: Option<ParentLayer>,
@@ -192,7 +192,7 @@ pub(crate) fn grant_full(lease: Lease, work: Work) -> Grant {
     grant(JobSpec::Backup(full()), lease, work)
 }
 
-/// A span of a whole relation, from a frontier on.
+/// Returns a span of a whole relation, starting at `frontier`.
 pub(crate) fn span(relation: &Relation, frontier: &[u8]) -> Work {
     Work::Span(SpanWork {
         member: 0,
@@ -206,7 +206,7 @@ pub(crate) fn span(relation: &Relation, frontier: &[u8]) -> Work {
     })
 }
 
-/// A table of the source with `rows` rows of about 100 bytes, all written at position 10.
+/// Creates a source table with `rows` rows of about 100 bytes, all written at position 10.
 pub(crate) fn fill(source: &FakeSource, id: u64, name: &str, rows: u32) -> Relation {
     let relation = Relation {
         id: RelationId(id),
@@ -222,7 +222,7 @@ pub(crate) fn fill(source: &FakeSource, id: u64, name: &str, rows: u32) -> Relat
     relation
 }
 
-/// The parts of a checkpoint that tests look at.
+/// The fields of a checkpoint that tests inspect.
 pub(crate) struct Checkpoint {
     pub(crate) from: SealedBytes,
     pub(crate) to: SealedBytes,

@@ -1,4 +1,4 @@
-//! A source in memory that shows what was asked of it, and stumbles where a test wants it to.
+//! An in-memory source that records its requests and fails on demand.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 
 use super::{FakeLog, row_key};
 
-/// Rows in a batch.
+/// The number of rows per batch.
 const BATCH: usize = 10;
 
 type Versions = BTreeMap<Bytes, BTreeMap<Position, Option<Bytes>>>;
@@ -37,7 +37,7 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct FakeSource {
     state: Mutex<State>,
-    /// One permit is used up by each batch. When it is closed, the source is away.
+    /// Each batch consumes one permit. Closing the semaphore makes the source unavailable.
     pub(crate) permits: Semaphore,
 }
 
@@ -98,12 +98,12 @@ impl FakeSource {
         self.write(id, number, at, None);
     }
 
-    /// From now on a read of this relation panics.
+    /// Makes every later read of this relation panic.
     pub(crate) fn panic_on(&self, id: RelationId) {
         self.state().panics.insert(id);
     }
 
-    /// Batches read and written.
+    /// Returns the numbers of batches read and written.
     pub(crate) fn activity(&self) -> (u64, u64) {
         let state = self.state();
         (state.batches, state.loads)
@@ -117,13 +117,13 @@ impl FakeSource {
         self.state().holds.clone()
     }
 
-    /// What restores made, and whether it was published.
+    /// Returns the restored tables, and whether they were published.
     pub(crate) fn restored(&self) -> (BTreeMap<TableName, BTreeMap<Bytes, Bytes>>, bool) {
         let state = self.state();
         (state.prepared.clone(), state.published)
     }
 
-    /// The rows of a relation that are visible at a position.
+    /// Returns the rows of a relation that are visible at a position.
     pub(crate) fn visible(&self, id: RelationId, at: Hlc) -> BTreeMap<Bytes, Bytes> {
         let window = Window {
             after: None,

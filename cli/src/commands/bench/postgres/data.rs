@@ -1,20 +1,22 @@
-//! The rows that are backed up: lines of a ledger (narrow: numbers, times, short text) and documents (jsonb and text, some of it stored out
-//! of line), about as many bytes of each, in two tables of each so that two streams of any tool have enough to do.
+//! The rows that are backed up: ledger lines (narrow rows of numbers, times and short text) and
+//! documents (jsonb and text, some stored out of line). Both kinds take about the same number of
+//! bytes. Each has two tables, so that any tool can keep two streams busy.
 
 use futures::future::try_join_all;
 use holdfast_types::{ErrorCode, Fault};
 
 use super::server::Server;
 
-/// Streams of other tools: one for each core of a small machine. More make them no quicker there.
+/// The number of streams for other tools: one per core of a small machine, where more do not make
+/// them faster.
 pub(super) const STREAMS: u32 = 2;
-/// Tables of each shape.
+/// The number of tables for each kind of row.
 const COPIES: u64 = 2;
-/// Bytes of a ledger's line in COPY's binary format, about.
+/// The approximate size of a ledger line in COPY's binary format, in bytes.
 const LEDGER_BYTES: u64 = 113;
-/// Bytes of a document in it, about.
+/// The approximate size of a document in COPY's binary format, in bytes.
 const DOCUMENT_BYTES: u64 = 738;
-/// Words of documents.
+/// The vocabulary of the documents.
 const WORDS: &str = "the,of,and,to,in,is,that,for,was,on,are,with,they,be,at,one,have,this,from,or,had,by,word,what,all,were,when,\
     your,can,said,there,use,each,which,she,how,their,will,other,about,out,many,then,them,these,some,would,make,like,him,into,time,has,look,\
     more,write,see,number,way,could,people,first,water,called";
@@ -26,14 +28,14 @@ pub(super) enum RowKind {
     Documents,
 }
 
-/// Where the changed rows are.
+/// The distribution of the changed rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Spread {
-    /// There are none.
+    /// No rows change.
     Nowhere,
-    /// All over the table.
+    /// Spread across the table.
     Scattered,
-    /// One after the other.
+    /// Consecutive rows.
     Clustered,
 }
 
@@ -49,17 +51,17 @@ impl Spread {
     }
 }
 
-/// A table of the bench.
+/// A table of the benchmark.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BenchTable {
     pub(super) name: String,
     shape: RowKind,
     rows: u64,
-    /// The stream of the bench that fills it.
+    /// The stream that fills this table.
     stream: u64,
 }
 
-/// All tables for about this many bytes of rows.
+/// Returns the tables for about `bytes` bytes of rows in total.
 pub(super) fn tables(bytes: u64) -> Vec<BenchTable> {
     let share = bytes / (2 * COPIES);
     let table = |shape, name: &str, row: u64, stream: u64| BenchTable {
@@ -78,7 +80,7 @@ pub(super) fn tables(bytes: u64) -> Vec<BenchTable> {
         .collect()
 }
 
-/// Makes and fills the tables of a database, with keys and indexes.
+/// Creates and fills the tables of a database, with keys and indexes.
 pub(super) async fn fill(
     server: &Server,
     database: &str,
@@ -100,12 +102,12 @@ pub(super) async fn fill(
 }
 
 impl BenchTable {
-    /// How many of its rows a hundredth is.
+    /// Returns one hundredth of the row count, and at least 1.
     pub(super) fn hundredth(&self) -> u64 {
         (self.rows / 100).max(1)
     }
 
-    /// Makes it, without keys.
+    /// Returns the statement that creates the table without keys.
     pub(super) fn definition(&self) -> String {
         let columns = match self.shape {
             RowKind::Ledger => {
@@ -120,7 +122,7 @@ impl BenchTable {
         format!("CREATE TABLE {name} ({columns}) WITH (autovacuum_enabled = off)")
     }
 
-    /// Its primary key and index.
+    /// Returns the statements that create the primary key and the index.
     fn keys(&self) -> [String; 2] {
         let (name, columns) = (&self.name, self.indexed());
         [
@@ -136,7 +138,7 @@ impl BenchTable {
         }
     }
 
-    /// Takes them away.
+    /// Returns the statements that drop the primary key and the index.
     pub(super) fn without_keys(&self) -> [String; 2] {
         let name = &self.name;
         [
@@ -145,10 +147,11 @@ impl BenchTable {
         ]
     }
 
-    /// The same rows each time: every value comes from the row's number.
+    /// Returns the statement that fills the table. Every value derives from the row number, so the
+    /// rows are the same in every run.
     fn filling(&self) -> String {
         let (name, rows) = (&self.name, self.rows);
-        // Two tables of a shape have different rows.
+        // Give the two tables of one kind different rows.
         let random = |seed: u64, mask: u32| {
             let seed = seed + 100 * self.stream;
             format!("(hashint8extended(g, {seed}) & {mask})")
@@ -189,7 +192,8 @@ impl BenchTable {
         format!("INSERT INTO {name} SELECT {values} FROM generate_series(1::bigint, {rows}) g")
     }
 
-    /// Changes this many rows, others in each round. `None` if there is nothing to do.
+    /// Returns a statement that changes `count` rows, different ones in each round, or `None` if no
+    /// rows are to change.
     pub(super) fn change(&self, spread: Spread, count: u64, round: u64) -> Option<String> {
         let step = (self.rows / count.max(1)).max(1);
         let rows = match spread {
@@ -213,7 +217,8 @@ impl BenchTable {
     }
 }
 
-/// The two halves of each table, by pages, so that two streams have as much to read.
+/// Returns COPY statements for the two halves of each table, split by pages so that two streams
+/// read the same amount.
 pub(super) async fn halves(
     server: &Server,
     database: &str,

@@ -1,4 +1,4 @@
-//! Ways to get the data out.
+//! The ways to export the data.
 
 use holdfast_types::Fault;
 use std::path::PathBuf;
@@ -13,11 +13,11 @@ use crate::args::DEFAULT_STREAMS;
 /// A way to export the data.
 #[derive(Debug)]
 pub(super) enum Export<'a> {
-    /// Two streams of `COPY … TO STDOUT`, thrown away.
+    /// Two streams of `COPY … TO STDOUT`, with the output discarded.
     Copy,
     /// `holdfast backup`.
     Backup,
-    /// `pg_dump -Fd -j2`, at a level of compression.
+    /// `pg_dump -Fd -j2` at the given compression level.
     Dump(u8),
     /// A full backup of the whole server.
     PgBackRest(&'a PgBackRest),
@@ -36,7 +36,7 @@ impl Export<'_> {
     }
 }
 
-/// Measures all of them.
+/// Measures each of `ways`.
 pub(super) async fn run(bench: &Bench<'_>, ways: &[Export<'_>]) -> Result<Vec<Series>, Fault> {
     let names = ways.iter().map(Export::name).collect();
     interleave(bench.rounds, names, async |index| match ways.get(index) {
@@ -64,7 +64,8 @@ async fn copy(bench: &Bench<'_>) -> Result<Sample, Fault> {
         .await
 }
 
-/// Writes the rows as binary files: the half of a table each, by stream. Gives their bytes.
+/// Writes the rows to binary files, one for each stream's half of each table. Returns their total
+/// size in bytes.
 pub(super) async fn files(bench: &Bench<'_>) -> Result<u64, Fault> {
     for (table, statements) in halves(&bench.server, &bench.main, &bench.tables).await? {
         for (stream, statement) in statements.into_iter().enumerate() {
@@ -82,12 +83,13 @@ pub(super) async fn files(bench: &Bench<'_>) -> Result<u64, Fault> {
     Ok(bytes)
 }
 
-/// The file with the rows of a table that a stream writes.
+/// Returns the name of the file with one stream's rows of a table.
 pub(super) fn file_name(table: &str, stream: usize) -> String {
     format!("{table}.{stream}.copy")
 }
 
-/// Our backup of a database into a collection of this name. A new one, unless something is appended to it.
+/// Backs up a database with Holdfast into the named collection. Starts with a new collection unless
+/// the backup appends.
 pub(super) async fn backup(
     bench: &Bench<'_>,
     database: &str,
@@ -119,12 +121,12 @@ pub(super) async fn backup(
     })
 }
 
-/// Where our commands about a collection keep what they need to go on.
+/// Returns the state directory of our commands for a collection.
 pub(super) fn state_directory(bench: &Bench<'_>, collection: &str) -> PathBuf {
     bench.directory.join(format!("{collection}.state"))
 }
 
-/// A dump of a database, in the place of the last one of this level.
+/// Dumps a database, replacing the previous dump of this compression level.
 pub(super) async fn dump(bench: &Bench<'_>, database: &str, level: u8) -> Result<Sample, Fault> {
     let directory = bench.directory.join(format!("dump-{level}"));
     removed(&directory)?;

@@ -1,4 +1,4 @@
-//! Repeated measurements, and what they come to.
+//! Repeated measurements and their statistics.
 
 use holdfast_types::Fault;
 use serde::Serialize;
@@ -10,9 +10,9 @@ pub(super) struct Sample {
     pub(super) client_cpu: Option<f64>,
     /// Unknown if the server is on another machine.
     pub(super) server_cpu: Option<f64>,
-    /// Bytes that were left on disk.
+    /// The bytes left on disk.
     pub(super) stored: Option<u64>,
-    /// Bytes of memory that this binary had resident at once.
+    /// The peak resident memory of this binary, in bytes.
     pub(super) peak: Option<u64>,
 }
 
@@ -30,7 +30,7 @@ impl Sample {
     }
 }
 
-/// The measurements of one way to do something, one of each round.
+/// The measurements of one method, one per round.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Series {
     pub(super) name: String,
@@ -68,7 +68,8 @@ impl Series {
         }
     }
 
-    /// How many times what the other took this took: the median of the rounds', so that what slowed a whole round slows both.
+    /// Returns the ratio of this series to `other`. It is the median of the per-round ratios, so
+    /// that a slow round affects both sides equally.
     pub(super) fn against(&self, other: &Self, of: impl Fn(&Sample) -> Option<f64>) -> Option<f64> {
         let pairs = self.samples.iter().zip(&other.samples);
         let ratios = pairs.filter_map(|(own, other)| Some(of(own)? / of(other)?));
@@ -76,7 +77,7 @@ impl Series {
     }
 }
 
-/// The middle one, or the mean of the two in the middle.
+/// Returns the middle value, or the mean of the two middle values.
 pub(super) fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
@@ -88,13 +89,14 @@ pub(super) fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     Some(f64::midpoint(*values.get(middle.checked_sub(1)?)?, *upper))
 }
 
-/// How a figure grows with the data: 0 if it stays, 1 if it grows as the data does.
+/// Returns how a figure grows with the data: 0 if it is constant, 1 if it grows proportionally.
 pub(super) fn slope(small: f64, large: f64, growth: f64) -> Option<f64> {
     let slope = (large / small - 1.0) / (growth - 1.0);
     slope.is_finite().then_some(slope)
 }
 
-/// Measures each of several ways once a round, beginning with another one in each, so that none is always the first.
+/// Measures each method once per round. Each round starts with a different method, so that none is
+/// always first.
 pub(super) async fn interleave(
     rounds: u32,
     names: Vec<String>,

@@ -1,4 +1,4 @@
-//! Ways to get the data in again, each into a database of its own that is dropped afterwards.
+//! The ways to import the data. Each uses its own database, which is dropped afterwards.
 
 use holdfast_types::Fault;
 
@@ -12,7 +12,8 @@ use crate::args::DEFAULT_STREAMS;
 /// The database that is restored into.
 const TARGET: &str = "target";
 
-/// Measures whole restores: ours of the last backup, and `pg_restore`'s of the last dump of level 1.
+/// Measures complete restores: Holdfast with the last backup, and `pg_restore` with the last dump
+/// of level 1.
 pub(super) async fn whole(bench: &Bench<'_>) -> Result<Vec<Series>, Fault> {
     let names = vec![
         format!("holdfast restore ({DEFAULT_STREAMS} streams)"),
@@ -25,7 +26,8 @@ pub(super) async fn whole(bench: &Bench<'_>) -> Result<Vec<Series>, Fault> {
     .await
 }
 
-/// Measures the rows alone: ours of tables without keys and indexes, and `COPY FROM` of as many.
+/// Measures loading the rows alone: Holdfast with tables that have no keys or indexes, and `COPY
+/// FROM` with the same rows.
 pub(super) async fn rows(bench: &Bench<'_>) -> Result<Vec<Series>, Fault> {
     let statements: Vec<String> = bench
         .tables
@@ -45,7 +47,7 @@ pub(super) async fn rows(bench: &Bench<'_>) -> Result<Vec<Series>, Fault> {
     .await
 }
 
-/// Our restore of a database from a collection.
+/// Restores a database from a collection with Holdfast.
 pub(super) async fn ours(
     bench: &Bench<'_>,
     database: &str,
@@ -74,7 +76,7 @@ pub(super) async fn ours(
     sample
 }
 
-/// `pg_restore` of the last dump of a level.
+/// Runs `pg_restore` on the last dump of a compression level.
 pub(super) async fn theirs(bench: &Bench<'_>, level: u8) -> Result<Sample, Fault> {
     let target = bench.server.create(TARGET).await?;
     let dump = bench.directory.join(format!("dump-{level}"));

@@ -1,4 +1,4 @@
-//! Incrementals of a small and of a large database in which as many rows were changed.
+//! Measures incrementals of a small and a large database with the same number of changed rows.
 
 use holdfast_types::Fault;
 
@@ -7,7 +7,7 @@ use super::data::{BenchTable, Spread, fill, tables};
 use super::export::backup;
 use super::figures::{Medians, Sample, Series, slope};
 
-/// How many times as much data the large database has.
+/// The size of the large database as a multiple of the small one.
 pub(super) const GROWTH: u64 = 4;
 
 /// Incrementals after the same changes, at both sizes.
@@ -19,7 +19,7 @@ pub(super) struct Incremental {
     pub(super) large: Series,
 }
 
-/// The fulls that the chains start with, and the incrementals on them.
+/// The fulls that start the chains, and their incrementals.
 #[derive(Debug)]
 pub(super) struct Chains {
     pub(super) small_full: Sample,
@@ -27,7 +27,8 @@ pub(super) struct Chains {
     pub(super) incrementals: Vec<Incremental>,
 }
 
-/// Measures them. What is changed is a hundredth of the large database's rows, in both.
+/// Measures the chains. In both databases, the number of changed rows is a hundredth of the large
+/// database's rows.
 pub(super) async fn run(bench: &Bench<'_>, size: u64) -> Result<Chains, Fault> {
     let small_tables = tables(size / GROWTH);
     let small = bench.server.create("small").await?;
@@ -83,16 +84,18 @@ pub(super) async fn run(bench: &Bench<'_>, size: u64) -> Result<Chains, Fault> {
     })
 }
 
-/// Makes changes that are made once more before they are measured. Of a page that changes for the first time after a checkpoint the server's log has the whole,
-/// and decoding it takes its time: as many rows are on more pages where there is more data, and that would look as if Holdfast read more.
+/// Applies the changes once before the measured run. The first change to a page after a checkpoint
+/// writes the whole page to the WAL, which takes time to decode. In a larger database the same
+/// number of rows covers more pages, so Holdfast would appear to read more.
 async fn touch(bench: &Bench<'_>, database: &str, changes: &[String]) -> Result<(), Fault> {
-    // So that there is none between the two. A role that may not ask for it measures as well: one round in a few is slower then.
+    // Checkpoint now, so that none falls between the two runs. If the role may not do this, the
+    // benchmark still works, but an occasional round is slower.
     let _ = bench.server.ask(None, &["CHECKPOINT".to_owned()]).await;
     bench.server.ask(Some(database), changes).await.map(drop)
 }
 
 impl Incremental {
-    /// How a figure of it grows with the data.
+    /// Returns how a figure grows with the data.
     pub(super) fn slope(&self, of: fn(&Sample) -> Option<f64>) -> Option<f64> {
         slope(
             self.small.median(of)?,
@@ -101,7 +104,7 @@ impl Incremental {
         )
     }
 
-    /// The figures of both.
+    /// Returns the medians for both sizes.
     pub(super) fn lines(&self) -> [Medians; 2] {
         let line = |series: &Series, size: &str| Medians {
             name: format!("incremental, {} rows, {size} data", self.spread.as_str()),

@@ -1,4 +1,4 @@
-//! pgBackRest, where it can be compared: it reads the server's files, so both must be on this machine.
+//! Comparison with pgBackRest. It reads the server's files, so both must be on this machine.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::os::unix::fs::{MetadataExt, chown};
@@ -19,14 +19,15 @@ pub(super) struct PgBackRest {
     port: String,
     socket: String,
     role: String,
-    /// Who owns the server's files, and who it therefore runs as; `None` if that is whoever runs this.
+    /// The owner of the server's files, as whom pgBackRest runs. `None` if that is the current
+    /// user.
     owner: Option<(u32, u32)>,
-    /// Of that user.
+    /// A directory owned by that user.
     directory: TempDir,
 }
 
 impl PgBackRest {
-    /// Finds it, or says why it cannot be compared.
+    /// Finds pgBackRest, or returns the reason why it cannot be compared.
     pub(super) async fn find(
         server: &Server,
         is_local: bool,
@@ -99,7 +100,7 @@ impl PgBackRest {
         }
     }
 
-    /// A full backup into a new repository.
+    /// Takes a full backup into a new repository.
     pub(super) async fn full(&self, bench: &Bench<'_>) -> Result<Sample, Fault> {
         let repository = self.directory.path().join("repository");
         removed(&repository)?;

@@ -1,22 +1,24 @@
-//! What processes have used, as Linux tells it.
+//! The resource usage of processes, as reported by Linux.
 
-/// Ticks of a second in `/proc/<pid>/stat`: what Linux shows to programs, whatever its own timer is.
+/// Ticks per second in `/proc/<pid>/stat`. Linux reports this rate to programs regardless of its
+/// own timer.
 const TICKS_PER_SECOND: f64 = 100.0;
-/// What a process of a PostgreSQL server is called.
+/// The process name of a PostgreSQL server.
 const SERVER_PROCESS: &str = "postgres";
 
-/// A process in `/proc/<pid>/stat`. Seconds are of user and kernel mode.
+/// The fields of `/proc/<pid>/stat`. Times include user and kernel mode.
 #[derive(Debug, Clone, PartialEq)]
 struct Stat {
     name: String,
     parent: u32,
     own_seconds: f64,
-    /// Of the children that ended and were waited for, and theirs.
+    /// The CPU time of reaped children and their descendants.
     reaped_seconds: f64,
 }
 
 impl Stat {
-    /// The name is in parentheses and may contain anything; the parent is field 4, the times are the fields 14 to 17.
+    /// Parses the file. The name is in parentheses and may contain anything. The parent is field 4,
+    /// and the times are fields 14 to 17.
     fn parse(text: &str) -> Option<Self> {
         let (before, after) = text.rsplit_once(") ")?;
         let (_, name) = before.split_once('(')?;
@@ -41,12 +43,13 @@ impl Stat {
     }
 }
 
-/// Seconds that the ended children of this process have used, and theirs.
+/// Returns the CPU seconds used by this process's exited children and their descendants.
 pub(super) fn of_ended_children() -> Option<f64> {
     Some(Stat::of("self")?.reaped_seconds)
 }
 
-/// The postmaster of the server whose sessions have these processes; `None` unless all of them are of one server on this machine.
+/// Returns the postmaster of the given session processes, or `None` unless they all belong to one
+/// server on this machine.
 pub(super) fn postmaster(sessions: &[u32]) -> Option<u32> {
     let parent = |session: &u32| {
         let stat = Stat::of(&session.to_string())?;
@@ -58,11 +61,11 @@ pub(super) fn postmaster(sessions: &[u32]) -> Option<u32> {
     let is_one = rest
         .iter()
         .all(|session| parent(session) == Some(postmaster));
-    // One process of that number may be anything's.
+    // A single matching pid could be a coincidence.
     (is_server && is_one && !rest.is_empty()).then_some(postmaster)
 }
 
-/// Seconds that a server has used so far.
+/// Returns the CPU seconds that a server has used so far.
 pub(super) fn of_server(postmaster: u32) -> Option<f64> {
     let own = Stat::of(&postmaster.to_string())?;
     let processes = std::fs::read_dir("/proc").ok()?.flatten();
@@ -73,7 +76,7 @@ pub(super) fn of_server(postmaster: u32) -> Option<f64> {
     Some(own.own_seconds + own.reaped_seconds + children.sum::<f64>())
 }
 
-/// The most memory that a process has had resident at once, in bytes; `None` when it has ended.
+/// Returns the peak resident memory of a process in bytes, or `None` if it has exited.
 pub(super) fn peak(process: u32) -> Option<u64> {
     peak_in(&std::fs::read_to_string(format!("/proc/{process}/status")).ok()?)
 }
@@ -86,7 +89,7 @@ fn peak_in(status: &str) -> Option<u64> {
     Some(kib * 1024)
 }
 
-/// How busy the machine was in the last minute.
+/// Returns the one-minute load average.
 pub(super) fn load() -> Option<f64> {
     let text = std::fs::read_to_string("/proc/loadavg").ok()?;
     text.split_whitespace().next()?.parse().ok()

@@ -1,4 +1,4 @@
-//! Programs that are run for the bench, and what they used.
+//! Runs programs for the benchmark and measures their resource usage.
 
 use futures::future::try_join_all;
 use holdfast_env::Env;
@@ -14,19 +14,21 @@ use super::super::broken;
 use super::figures::Sample;
 use super::processor;
 
-/// Between two looks at the memory of a program.
+/// The interval between samples of a program's memory.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// How long a server's session may take to be gone, with its times added to the postmaster's, after its client is.
+/// How long after its client exits a session may take to end and have its times added to the
+/// postmaster's.
 const SESSION_ENDS_WITHIN: Duration = Duration::from_millis(300);
-/// How much of what a failed program said is shown.
+/// The number of stderr lines shown for a failed program.
 const SHOWN_LINES: usize = 5;
 
-/// A program that is to be run. What it prints is thrown away, unless told otherwise.
+/// A program to run. Its output is discarded by default.
 #[derive(Debug)]
 pub(super) struct Program {
     name: String,
     command: Command,
-    /// Whether it is this binary, which does all in one process: of others a part's memory would say nothing.
+    /// Whether this is our own binary, which works in one process. For other programs, the memory
+    /// of a single process would be meaningless.
     is_own: bool,
 }
 
@@ -47,7 +49,7 @@ impl Program {
         }
     }
 
-    /// This binary.
+    /// Prepares to run this binary.
     pub(super) fn own() -> Result<Self, Fault> {
         let own = std::env::current_exe().map_err(|error| broken("find this binary", &error))?;
         let mut program = Self::new(own);
@@ -69,20 +71,20 @@ impl Program {
         self
     }
 
-    /// Runs it as another user.
+    /// Sets the user that the program runs as.
     pub(super) fn owner(mut self, uid: u32, gid: u32) -> Self {
         self.command.uid(uid).gid(gid);
         self
     }
 
-    /// Keeps what it prints in a file.
+    /// Redirects the program's output to a file.
     pub(super) fn output_to(mut self, path: &Path) -> Result<Self, Fault> {
         let file = std::fs::File::create(path).map_err(|error| broken("make a file", &error))?;
         self.command.stdout(file);
         Ok(self)
     }
 
-    /// Runs it; gives what it printed.
+    /// Runs the program and returns its output.
     pub(super) async fn text(mut self) -> Result<String, Fault> {
         self.command.stdout(Stdio::piped());
         let running = self.start()?;
@@ -90,7 +92,7 @@ impl Program {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
-    /// Runs it.
+    /// Runs the program.
     pub(super) async fn run(self) -> Result<(), Fault> {
         self.start()?.end().await.map(drop)
     }
@@ -114,7 +116,7 @@ impl Program {
     }
 }
 
-/// A program that runs. Dropping it kills it.
+/// A running program, which is killed on drop.
 struct RunningProgram {
     name: String,
     child: Child,
@@ -147,12 +149,13 @@ impl RunningProgram {
 #[derive(Debug, Clone)]
 pub(super) struct Meter {
     pub(super) env: Env,
-    /// The server's first process, if the server is on this machine.
+    /// The postmaster's pid, if the server is on this machine.
     pub(super) postmaster: Option<u32>,
 }
 
 impl Meter {
-    /// Runs programs side by side; gives what all of them used, and the most memory that one of this binary had.
+    /// Runs programs concurrently. Returns their combined usage, and the highest peak memory of any
+    /// instance of this binary.
     pub(super) async fn measure(&self, programs: Vec<Program>) -> Result<Sample, Fault> {
         let server = || self.postmaster.and_then(processor::of_server);
         let (server_before, client_before) = (server(), processor::of_ended_children());

@@ -1,4 +1,4 @@
-//! What is printed.
+//! The benchmark's report.
 
 use holdfast_postgres::pages::PART_BYTES;
 use holdfast_types::{ByteCount, Fault};
@@ -10,10 +10,11 @@ use super::small::SmallTablesResult;
 use super::{Bench, processor};
 use crate::args::DEFAULT_STREAMS;
 
-/// How much a figure may grow with the data that should not grow at all: what two medians differ by anyway.
+/// The tolerated growth of a figure that should be independent of the data size. Two medians differ
+/// by this much anyway.
 const FLAT: f64 = 0.1;
 
-/// Where it was measured.
+/// The machine on which the benchmark ran.
 #[derive(Debug, Serialize)]
 pub(super) struct Machine {
     server_version: String,
@@ -40,7 +41,7 @@ impl Machine {
 pub(super) struct Measurements {
     pub(super) machine: Machine,
     pub(super) rounds: u32,
-    /// Of the rows in COPY's binary format.
+    /// The size of the rows in COPY's binary format.
     pub(super) data_bytes: u64,
     pub(super) exports: Vec<Series>,
     pub(super) imports: Vec<Series>,
@@ -52,7 +53,7 @@ pub(super) struct Measurements {
     pub(super) pgbackrest: Option<String>,
 }
 
-/// Ours against something, and the most that it should be.
+/// The ratio of our result to a reference, and its upper limit.
 #[derive(Debug, Serialize)]
 struct Ratio {
     what: &'static str,
@@ -67,7 +68,7 @@ pub(super) struct PostgresView {
     rounds: u32,
     data_bytes: u64,
     pgbackrest: Option<String>,
-    /// Rows that were changed before each incremental.
+    /// The number of rows changed before each incremental.
     changed_rows: u64,
     figures: Vec<Medians>,
     ratios: Vec<Ratio>,
@@ -83,7 +84,7 @@ fn ratio(what: &'static str, limit: Option<f64>, ratio: Option<f64>) -> Ratio {
     }
 }
 
-/// Puts it together.
+/// Builds the report from the measurements.
 pub(super) fn view(measured: Measurements) -> PostgresView {
     let mut ratios = of_exports(&measured.exports);
     ratios.extend(of_imports(&measured.imports, &measured.loads));

@@ -1,4 +1,4 @@
-//! The server that is measured, and the bench's databases on it.
+//! The measured server, and the benchmark's databases on it.
 
 use holdfast_types::Fault;
 use std::cell::RefCell;
@@ -8,22 +8,22 @@ use super::processor;
 use super::program::Program;
 use crate::server_address::ServerAddress;
 
-/// What the names of the bench's databases begin with.
+/// The name prefix of the benchmark's databases.
 const PREFIX: &str = "holdfast_bench";
-/// How often the server's processes are looked for: one may end while it is looked at.
+/// The number of attempts to find the server's processes. A process may exit while it is inspected.
 const LOOKS: usize = 3;
 
 /// The server that is measured.
 #[derive(Debug)]
 pub(super) struct Server {
-    /// With the database to ask from.
+    /// The address, including the default database for queries.
     server: ServerAddress,
-    /// Databases that are to be dropped.
+    /// The databases to drop at the end.
     made: RefCell<BTreeSet<String>>,
 }
 
 impl Server {
-    /// Asks nothing yet.
+    /// Creates the handle without connecting.
     pub(super) fn new(server: ServerAddress) -> Self {
         Self {
             server,
@@ -31,24 +31,25 @@ impl Server {
         }
     }
 
-    /// The connection string of a database.
+    /// Returns the connection string of a database.
     pub(super) fn url(&self, database: &str) -> String {
         self.server.with_database(database).address
     }
 
-    /// The connection string that was given, without the password.
+    /// Returns the given connection string, without the password.
     pub(super) fn address(&self) -> &str {
         &self.server.address
     }
 
-    /// The name of one of the bench's databases, which is dropped in the end, whoever made it.
+    /// Returns the name of a benchmark database, and registers it to be dropped at the end
+    /// regardless of who creates it.
     pub(super) fn scratch(&self, what: &str) -> String {
         let name = format!("{PREFIX}_{}_{what}", std::process::id());
         self.made.borrow_mut().insert(name.clone());
         name
     }
 
-    /// Makes an empty database.
+    /// Creates an empty database.
     pub(super) async fn create(&self, what: &str) -> Result<String, Fault> {
         let name = self.scratch(what);
         let statement = format!("CREATE DATABASE {name} TEMPLATE template0");
@@ -56,7 +57,7 @@ impl Server {
         Ok(name)
     }
 
-    /// Drops a database, and what keeps it: slots, and sessions that are not gone yet.
+    /// Drops a database, along with the slots and lingering sessions that would block the drop.
     pub(super) async fn drop(&self, name: &str) -> Result<(), Fault> {
         let slots = format!(
             "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = '{name}' AND NOT active"
@@ -67,7 +68,7 @@ impl Server {
         Ok(())
     }
 
-    /// Drops every database of the bench that is left; tells of the first that could not be dropped.
+    /// Drops all remaining benchmark databases, and returns the first error.
     pub(super) async fn clean(&self) -> Result<(), Fault> {
         let names: Vec<String> = self.made.borrow().iter().cloned().collect();
         let mut outcome = Ok(());
@@ -80,7 +81,7 @@ impl Server {
         outcome
     }
 
-    /// Runs statements in a database, or in the one that was given; gives their rows.
+    /// Runs statements in `database`, or in the default database, and returns their rows.
     pub(super) async fn ask(
         &self,
         database: Option<&str>,
@@ -89,7 +90,7 @@ impl Server {
         self.psql(database, statements).text().await
     }
 
-    /// A psql that runs statements, one transaction each.
+    /// Builds a psql command that runs each statement in its own transaction.
     pub(super) fn psql(&self, database: Option<&str>, statements: &[String]) -> Program {
         let url = database.map_or_else(|| self.address().to_owned(), |name| self.url(name));
         let fixed = ["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-d"];
@@ -98,7 +99,7 @@ impl Server {
         self.sealed(program)
     }
 
-    /// Gives a program the password.
+    /// Passes the password to a program.
     pub(super) fn sealed(&self, program: Program) -> Program {
         match &self.server.password {
             Some(password) => program.env("PGPASSWORD", password.expose()),
@@ -106,7 +107,7 @@ impl Server {
         }
     }
 
-    /// The server's first process, if it is on this machine.
+    /// Returns the postmaster's pid, if the server is on this machine.
     pub(super) async fn postmaster(&self) -> Result<Option<u32>, Fault> {
         let processes = "SELECT pid FROM pg_stat_activity WHERE pid <> pg_backend_pid()".to_owned();
         for _ in 0..LOOKS {

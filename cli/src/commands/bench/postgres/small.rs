@@ -1,4 +1,4 @@
-//! Databases of many small tables: what a table costs whatever its rows do.
+//! Measures the fixed cost per table, on databases of many small tables.
 
 use holdfast_types::Fault;
 
@@ -8,21 +8,21 @@ use super::export::{backup, dump};
 use super::figures::{Sample, Series, interleave};
 use super::import;
 
-/// The level of `pg_dump`'s compression.
+/// The compression level for `pg_dump`.
 const LEVEL: u8 = 1;
 
-/// A database of tables that are all alike.
+/// A database of identical tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct DatabaseShape {
     pub(super) tables: u32,
-    /// Rows of each table, of about 50 bytes.
+    /// The number of rows per table, of about 50 bytes each.
     rows: u32,
-    /// Whether what matters is each table and not its rows.
+    /// Whether the cost per table dominates the cost of the rows.
     pub(super) are_tiny: bool,
 }
 
 impl DatabaseShape {
-    /// So many tables of twenty rows.
+    /// Returns a shape with `tables` tables of twenty rows.
     pub(super) fn tiny(tables: u32) -> Self {
         Self {
             tables,
@@ -31,7 +31,7 @@ impl DatabaseShape {
         }
     }
 
-    /// About 10 MB in 50 tables.
+    /// Returns a shape with about 10 MB in 50 tables.
     pub(super) fn modest() -> Self {
         Self {
             tables: 50,
@@ -40,7 +40,8 @@ impl DatabaseShape {
         }
     }
 
-    /// Makes and fills the tables, each with a primary key, some hundred in a transaction: a table takes locks.
+    /// Returns the statement that creates and fills the tables, each with a primary key. It commits
+    /// every few hundred tables, because each table takes locks.
     fn filling(self) -> String {
         let Self { tables, rows, .. } = self;
         format!(
@@ -106,7 +107,7 @@ pub(super) async fn run(
 }
 
 impl SmallTablesResult {
-    /// Ours against the other program's.
+    /// Returns the ratio of our time to the other program's.
     pub(super) fn against(series: &[Series]) -> Option<f64> {
         match series {
             [ours, theirs] => ours.against(theirs, Sample::wall),
@@ -114,7 +115,7 @@ impl SmallTablesResult {
         }
     }
 
-    /// All that was measured.
+    /// Returns all measured series.
     pub(super) fn series(&self) -> impl Iterator<Item = &Series> {
         let measured = self.backups.iter().chain(&self.restores);
         measured.chain([&self.unchanged])

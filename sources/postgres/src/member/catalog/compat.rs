@@ -1,4 +1,5 @@
-//! Catalogs of every version are read for ever: `tests/compat/postgres-catalog-v1.json` and its successors are as they were first written.
+//! Checks that catalog files of every version stay readable.
+//! `tests/compat/postgres-catalog-v1.json` and its successors never change.
 
 #![expect(
     clippy::disallowed_methods,
@@ -9,7 +10,7 @@ use super::*;
 use crate::layout::{Column, FileNode, WholeReason};
 use std::path::PathBuf;
 
-/// What a database of PostgreSQL 15 is apart from its contents.
+/// The properties of a PostgreSQL 15 database.
 const FACTS: &str = r#"{"name":"shop","owner":"app","locale":{"encoding":"UTF8","collate":"C","ctype":"C","provider":"c",
     "locale":null,"icu_rules":null,"version":null},"tablespace":"pg_default","allow_connections":true,"connection_limit":-1,
     "is_template":false,"comment":null,"grants":null,"settings":[],"search_path":"public","has_public":true,"extensions":[],
@@ -41,7 +42,7 @@ fn layout(oid: u32, handling: Handling) -> Layout {
     }
 }
 
-/// A database with a relation of each content that the version knows.
+/// Builds a catalog with one relation for each kind of content that `version` supports.
 fn catalog(version: u32) -> DatabaseCatalog {
     let named = Content::Whole {
         objects: vec!["1-2-3-0.hft".to_owned()],

@@ -1,4 +1,5 @@
-//! Tables of an extension that the server does not have, or refuses to make: their rows have no place, and the rest comes back.
+//! Handles the tables of an extension that the server lacks or refuses to create. Their rows are
+//! skipped, and everything else is restored.
 
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
@@ -11,15 +12,16 @@ use crate::restore::{DatabaseRestore, Marks, RestoreProgress, exists};
 use crate::session::Session;
 use crate::text_row::run;
 
-/// The marks of tables that are not there, by their numbers at the source.
+/// The prefix of the marks for absent tables. The table's OID at the source follows it.
 const ABSENT: &str = "absent/";
 
-/// Whether an extension makes the table.
+/// Whether an extension creates the table.
 pub(super) fn is_of_extension(relation: &SelectedRelation) -> bool {
     relation.layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration)
 }
 
-/// Looks which tables of extensions were not made, and keeps that with the marks; each is a problem.
+/// Finds the extension tables that were not created, reports each as a problem, and records it in
+/// the marks.
 pub(super) async fn look(
     new: &DatabaseRestore,
     database: &SelectedDatabase,
@@ -50,7 +52,7 @@ pub(super) async fn look(
     absent(new.marks(), &session).await
 }
 
-/// Tables that are not there.
+/// Returns the tables that are marked as absent.
 pub(super) async fn absent(marks: &Marks, session: &Session) -> Result<BTreeSet<Oid>, Fault> {
     let marks = marks.with_prefix(session, ABSENT).await?;
     let numbers = marks.iter().map(|mark| {

@@ -1,4 +1,5 @@
-//! Checks that everything can be restored, makes what the rows go into, and cuts the work.
+//! The start of a restore. It checks that everything can be restored, creates the target objects,
+//! and splits the load into spans.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore, Notes};
@@ -15,19 +16,20 @@ use crate::schema::DumpTool;
 use crate::session::Session;
 use crate::text_row::run;
 
-/// Base objects of one span at least: several, so that a span is worth a lease.
+/// The minimum number of base objects per span, so that a span is worth a lease.
 const LEAST_OBJECTS: usize = 2;
 
-/// The same at most: not all, so that workers share a table.
+/// The maximum number of base objects per span, so that workers can share a table.
 const MOST_OBJECTS: usize = 8;
 
-/// Spans that a database is cut into if it is small, so that no stream has nothing to do for long while the last ones are loaded.
+/// The target number of spans for a small database, so that no stream idles for long while the last
+/// ones are loaded.
 const LEAST_SPANS: usize = 16;
 
-/// What a base object is taken for where its bytes are not known.
+/// The assumed size of a base object whose size is unknown, in bytes.
 const OBJECT_BYTES: u64 = 64 << 20;
 
-/// The bound before a base object, or before a part of the rows that changed.
+/// Encodes the span bound before a base object (`kind` 0) or a part of the changed rows (`kind` 1).
 pub(super) fn bound(kind: u8, number: u32) -> Bytes {
     let mut bytes = BytesMut::with_capacity(5);
     bytes.put_u8(kind);
@@ -39,7 +41,8 @@ impl Restorer {
     /// See [`holdfast_source::LoggedSource::begin_restore`].
     ///
     /// # Errors
-    /// One that names every object that cannot be restored; what the server or the layer reader says.
+    /// An error that names every object that cannot be restored, or any error from the server or
+    /// the layer reader.
     pub async fn begin(
         &self,
         restore: &LoggedRestore,
@@ -52,7 +55,7 @@ impl Restorer {
         plan.note(restore)?;
         skipped_objects::note_unused(restore, &selection.databases);
         make_globals(&maintenance, plan.globals, &restore.notes).await?;
-        // Those that come with the restore may be there now, or not.
+        // Check again, because creating the backup's tablespaces may have failed.
         let tablespaces = usable_tablespaces(&maintenance).await?;
         drop(maintenance);
         let mut relations = Vec::new();
@@ -85,21 +88,23 @@ impl Restorer {
         Ok(relations)
     }
 
-    /// The pg_dump that writes down tables under their new names.
+    /// Finds the pg_dump that dumps tables under their new names.
     pub(super) async fn tool(&self, major: u32) -> Result<DumpTool, Fault> {
         DumpTool::find(self.env(), major, self.tools.as_deref()).await
     }
 }
 
-/// The name that a database which every server has gets where the one that is there is not empty. With a whole source only: otherwise one is
-/// asked for. Another name is a problem, which a strict job must not have at its end.
+/// Returns the fallback name for a default database whose counterpart on the target is not empty.
+/// This applies only when restoring a whole source. Otherwise the user must choose a name. A strict
+/// job gets no fallback, because a different name counts as a problem.
 pub(super) fn spare_name(restore: &LoggedRestore, name: &str) -> Option<String> {
     let is_own = restore.target == Target::Source && OWN_DATABASES.contains(&name);
     let may_differ = is_own && !restore.notes.is_strict();
     may_differ.then(|| format!("{name}_restored_{}", restore.job))
 }
 
-/// Makes the roles at once, and each tablespace that can be made: its directory may not be there, and then the default one is used.
+/// Creates all roles in one transaction, and then each tablespace. If a tablespace fails, for
+/// example because its directory is missing, the default one is used.
 async fn make_globals(
     session: &Session,
     statements: Vec<GlobalStatement>,
@@ -123,7 +128,8 @@ async fn make_globals(
             continue;
         }
         if let Err(fault) = run(session, &statement.name, &statement.sql).await {
-            // Its directory may be another server's: that says "in use", and does not pass. The rest goes on unless the session is gone.
+            // The directory may belong to another server. That "in use" error is not transient, so
+            // continue unless the session is lost.
             run(session, context, "SELECT 1").await?;
             notes.add(format!(
                 "a tablespace is not made, and the default one is used: {fault}"
@@ -134,7 +140,7 @@ async fn make_globals(
     Ok(())
 }
 
-/// Cuts all relations of a database that are there.
+/// Splits all of a database's relations into spans, except those in `absent`.
 async fn cut_all(
     database: &SelectedDatabase,
     absent: &BTreeSet<Oid>,
@@ -142,7 +148,7 @@ async fn cut_all(
     layer_reader: &dyn LayerReader,
 ) -> Result<Vec<LoggedRelation>, Fault> {
     let groups = database.groups();
-    // Whatever may be absent is in none of them.
+    // A relation that may be absent is never in a group.
     let together: BTreeSet<Oid> = groups
         .iter()
         .flat_map(|group| &group.relations)
@@ -165,12 +171,12 @@ async fn cut_all(
     cut.chain(together).collect()
 }
 
-/// Base objects of a span, of so many in all.
+/// Returns the number of base objects per span, given the total number.
 fn objects_per_span(objects: usize) -> usize {
     (objects / LEAST_SPANS).clamp(LEAST_OBJECTS, MOST_OBJECTS)
 }
 
-/// Cuts a relation with so many base objects, so many of them to a span.
+/// Splits a relation with `objects` base objects into spans of `per_span` objects.
 fn cut(
     database: &SelectedDatabase,
     relation: &SelectedRelation,

@@ -1,4 +1,4 @@
-//! What a restore takes of the databases and tables of its layers, and where it puts them.
+//! Selects the databases and tables to restore, and their destinations.
 
 use holdfast_source::LoggedRestore;
 use holdfast_types::{
@@ -12,10 +12,10 @@ use crate::layout::{DefinitionReason, Handling, Layout, Oid};
 use crate::member::catalog::{Partitions, RelationEntry};
 use crate::restore::StagedTable;
 
-/// A database, the name that it gets, and what goes there.
+/// The selected databases, each with its OID, new name and destination.
 pub(super) type DatabaseChoices = Vec<(Oid, String, TargetDatabase)>;
 
-/// The databases of a restore, each with the name that it gets and where it goes.
+/// Selects a restore's databases, each with its new name and destination.
 pub(super) fn choose(
     restore: &LoggedRestore,
     chains: &BTreeMap<Oid, Vec<LayerCatalog>>,
@@ -67,7 +67,7 @@ pub(super) fn choose(
     Ok(chosen)
 }
 
-/// A database's relations by their names, and its partitions.
+/// An index of a database's relations by name, and its partitions.
 struct Names<'a> {
     relations: BTreeMap<String, Vec<&'a RelationEntry>>,
     partitions: Partitions<'a>,
@@ -126,7 +126,7 @@ fn choose_tables<'a>(
         };
         found.retain(|entry| !is_excluded(entry));
         for entry in &found {
-            // A pattern may stand for a table that is named too.
+            // A pattern may match a table that is also named explicitly.
             if taken.insert((oid, entry.layout.oid)) {
                 let (database, staged) = place_table(restore, &wanted.database, entry)?;
                 groups.entry((oid, database)).or_default().push(staged);
@@ -135,7 +135,7 @@ fn choose_tables<'a>(
         if wanted.is_pattern() {
             continue;
         }
-        // A partitioned table brings its partitions, which are tables by themselves.
+        // A partitioned table includes its partitions, which are separate tables.
         for parent in found {
             let unread = known.partitions.unread(parent.layout.oid);
             check_partitions(layer, parent, &unread, &exclude)?;
@@ -168,7 +168,8 @@ fn choose_tables<'a>(
         .collect())
 }
 
-/// Refuses a partitioned table if the backup was made without one of its partitions: rows would be missing without a word.
+/// Rejects a partitioned table if the backup lacks one of its partitions, because rows would be
+/// missing silently.
 ///
 /// # Errors
 /// `NotCovered` with the reason.
@@ -206,13 +207,13 @@ fn name_of(database: &DatabaseName, entry: &RelationEntry) -> TableName {
     }
 }
 
-/// Whether a relation is restored as a table, where no single one is named.
+/// Whether a relation is restored as a table when it is not named explicitly.
 fn is_table(entry: &RelationEntry) -> bool {
     entry.layout.handling.has_rows()
         || entry.layout.handling == Handling::Definition(DefinitionReason::Partitioned)
 }
 
-/// The database that a table goes to, and its names there.
+/// Returns a table's destination database and its names there.
 fn place_table(
     restore: &LoggedRestore,
     database: &DatabaseName,
@@ -239,7 +240,8 @@ fn place_table(
     Ok((database.clone(), staged))
 }
 
-/// A partition that comes with its table: in the same new schema, and with the new name where its own begins with the old one.
+/// Places a partition that is restored with its parent. It moves to the parent's new schema. If its
+/// name begins with the parent's old name, that prefix is replaced with the new one.
 fn beside_parent(layout: &Layout, parent: &StagedTable) -> StagedTable {
     let moved = parent.schema != parent.to_schema;
     let to_name = match layout.name.strip_prefix(&parent.name) {
@@ -256,7 +258,8 @@ fn beside_parent(layout: &Layout, parent: &StagedTable) -> StagedTable {
     }
 }
 
-/// The new name of a table: its own one, or by a pattern that stands for another, which gives the schema or the database.
+/// Returns a table's new name, from its own mapping or from a pattern mapping that changes the
+/// schema or the database.
 fn renamed(
     restore: &LoggedRestore,
     name: &TableName,
@@ -272,7 +275,7 @@ fn renamed(
     let own = &entry.layout.name;
     let table = match new.table.strip_suffix('*') {
         Some("") => Some(name.table.clone()),
-        // The schema changes, and the table's name does not.
+        // Only the schema changes.
         Some(schema) if schema.ends_with('.') && old.table != "*" => Some(format!("{schema}{own}")),
         Some(_) | None => None,
     };
@@ -288,12 +291,13 @@ fn renamed(
     }))
 }
 
-/// A table under its own name, or under `schema.table`; a name without a dot keeps the schema.
+/// Stages a table under its own name, or under `to`, which is `schema.table`. A name without a dot
+/// keeps the schema.
 fn staged(layout: &Layout, to: Option<&str>) -> StagedTable {
     let (to_schema, to_name) = match to {
         None => (layout.schema.as_str(), layout.name.as_str()),
         Some(to) => match to.strip_prefix(&format!("{}.", layout.schema)) {
-            // The own schema's name may have a dot in it.
+            // The table's own schema name may contain a dot.
             Some(name) => (layout.schema.as_str(), name),
             None => to.split_once('.').unwrap_or((&layout.schema, to)),
         },

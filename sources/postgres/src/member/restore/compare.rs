@@ -1,4 +1,5 @@
-//! Compares what was loaded with what the backup counted, and what the target holds with what was loaded.
+//! Verifies a restore. It compares the loaded rows with the backup's counts, and the target's
+//! contents with the loaded rows.
 
 use futures::future::join;
 use holdfast_types::{ErrorCode, Fault, RowSum};
@@ -14,20 +15,21 @@ use crate::restore::{LoadTarget, RestoreProgress, run_on_sessions};
 use crate::session::{Purpose, Session};
 use crate::text_row::LONG_DEADLINE;
 
-/// Tables of up to so many bytes are read again and summed up; the rows of larger ones are counted, which the server does by itself.
+/// The maximum size of a table that is read back and checksummed, in bytes. For larger tables, the
+/// server only counts the rows.
 const SUMMED_BYTES: u64 = 16 << 20;
 
-/// Tables of up to so many bytes are read together.
+/// The maximum size of a table that is read back together with others, in bytes.
 const TOGETHER_BYTES: u64 = 1 << 20;
 
-/// Types below are the server's own: what it reads in binary form it writes in the same form.
+/// Types with lower OIDs are built in, and their binary format round-trips exactly.
 const FIRST_USER_TYPE: Oid = Oid(16_384);
 
 impl Restorer {
-    /// Compares each table, in the place that it was loaded into, with what was loaded.
+    /// Compares each table in its hidden location with the rows that were loaded.
     ///
     /// # Errors
-    /// `Corrupted`, naming the first table that holds anything else; what the server says.
+    /// `Corrupted`, naming the first table that differs, or a server error.
     pub(super) async fn compare_held(
         &self,
         database: &SelectedDatabase,
@@ -77,7 +79,8 @@ impl Restorer {
 }
 
 impl Restorer {
-    /// Sums small tables up, many with one statement; gives those that hold what was loaded. The others are compared by themselves, which says what is wrong.
+    /// Checksums small tables, many per statement, and returns those that match. The others are
+    /// then compared individually, which identifies the mismatch.
     async fn same_together(
         &self,
         session: &Session,
@@ -106,7 +109,8 @@ impl Restorer {
                 ..Layout::clone(layout)
             })
         });
-        // They have no indexes, unless the comparison is repeated late: what cannot be read for that is read by itself.
+        // The tables have no indexes, unless the comparison is repeated late. A table that cannot
+        // be read for that reason is compared individually.
         let none = BTreeSet::new();
         let size = |layout: &Layout| loaded.get(&layout.oid).map_or(0, |sum| sum.bytes.0);
         let groups = groups(held.zip(forms), &none, size);
@@ -125,7 +129,7 @@ impl Restorer {
         Ok(first.into_iter().chain(second?).collect())
     }
 
-    /// Reads groups until the queue is empty; gives the tables that hold what was loaded.
+    /// Reads groups until the queue is empty. Returns the tables that match the loaded rows.
     async fn same_in_groups(
         &self,
         session: &Session,
@@ -176,7 +180,7 @@ async fn compare_one(
     .hint("something else wrote to the target: cancel this restore, and begin it again"))
 }
 
-/// Whether the sum of what is there must be the sum of what was loaded, and is cheap.
+/// Whether the table's checksum is cheap to compute and must equal that of the loaded rows.
 fn is_summed(session: &Session, layout: &Layout, target: &LoadTarget, loaded: &RowSum) -> bool {
     let mut columns = layout.columns.iter();
     loaded.bytes.0 <= SUMMED_BYTES
@@ -185,7 +189,8 @@ fn is_summed(session: &Session, layout: &Layout, target: &LoadTarget, loaded: &R
         && columns.all(|column| !column.as_text && column.type_oid < FIRST_USER_TYPE)
 }
 
-/// The rows of a table that may have been loaded; `None` where an extension may have put others beside them.
+/// Counts the rows of a table that can have come from the load. Returns `None` if they cannot be
+/// distinguished from an extension's own rows.
 async fn count(
     session: &Session,
     layout: &Layout,
@@ -204,7 +209,7 @@ async fn count(
     Ok(u64::try_from(row.get::<_, i64>(0)).ok())
 }
 
-/// Compares what was loaded with what the backup counted, where it did.
+/// Compares the loaded rows with the backup's count and checksum, if it has them.
 pub(super) fn compare(
     database: &SelectedDatabase,
     relation: &SelectedRelation,

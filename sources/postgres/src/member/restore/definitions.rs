@@ -1,4 +1,5 @@
-//! What a restore makes of a database's schema: what the options, the server's version and its roles leave of it.
+//! Derives the schema to restore from the backup's, given the options and the target's version and
+//! roles.
 
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::Fault;
@@ -14,25 +15,25 @@ use crate::schema::{Archive, Entry, EntryId, Kind, Lookups, Plan, PlanOptions};
 
 /// A database's definitions.
 pub(super) struct DatabaseSchema {
-    /// All of them, as they were.
+    /// All definitions, as in the backup.
     pub(super) archive: Archive,
-    /// Those that are made, as they are made.
+    /// The definitions to create, after adjustments.
     pub(super) subset: Archive,
     pub(super) options: PlanOptions,
-    /// What the options make of objects.
+    /// The differences that the options cause.
     pub(super) differences: Vec<Finding>,
 }
 
 impl DatabaseSchema {
-    /// The steps that make them.
+    /// Returns the steps that create the definitions.
     pub(super) fn steps(&self) -> Plan {
         Plan::of(&self.subset, &self.options)
     }
 }
 
 impl Restorer {
-    /// Reads a database's definitions, and leaves out what the options leave out. The same backup, options and roles give the same steps, whoever goes on with
-    /// the restore.
+    /// Reads a database's definitions and applies the options. The same backup, options and roles
+    /// yield the same steps on any worker.
     pub(super) async fn definitions(
         &self,
         restore: &LoggedRestore,
@@ -63,7 +64,7 @@ impl Restorer {
             }
         }
         if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
-            // Tables that are only there for a moment belong to nobody in particular.
+            // Tables that exist only temporarily need no owner.
             let own = made.own(chosen);
             let others = made.entries.iter_mut().filter(|it| !own.contains(&it.id));
             others.for_each(|entry| entry.owner = None);
@@ -129,7 +130,7 @@ fn skip_foreign_keys(archive: &mut Archive, chosen: &BTreeSet<Oid>) -> Vec<Findi
     found
 }
 
-/// Takes sequences away from tables that are not restored.
+/// Detaches sequences from owner tables that are not restored.
 fn free_sequences(archive: &mut Archive, chosen: &BTreeSet<Oid>) -> Vec<Finding> {
     let mut cuts: BTreeMap<EntryId, EntryId> = BTreeMap::new();
     let mut found = Vec::new();

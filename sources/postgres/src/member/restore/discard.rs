@@ -1,4 +1,4 @@
-//! Throws away what a restore made and did not publish: all of it is named by the job.
+//! Discards the unpublished objects of a restore. All their names contain the job's id.
 
 use holdfast_types::{Fault, JobId};
 
@@ -14,7 +14,7 @@ impl Restorer {
     /// See [`holdfast_source::LoggedSource::discard_restore`].
     ///
     /// # Errors
-    /// What the server says.
+    /// The server returns an error.
     pub async fn discard(&self, job: JobId) -> Result<(), Fault> {
         self.forget(job);
         let prefix = literal(&format!("{HIDDEN}{job}_"));
@@ -24,7 +24,8 @@ impl Restorer {
         );
         for row in ask(&maintenance, CONTEXT, &hidden).await? {
             let name = row.text(0);
-            // An empty database whose place was taken is not the restore's own.
+            // A replaced database was not created by the restore, so drop it only if it is still
+            // empty or half dropped.
             if !name.ends_with(REPLACED)
                 || self.target.is_half_dropped(&maintenance, &name).await?
                 || self.target.is_vacant(&name).await?
@@ -32,8 +33,9 @@ impl Restorer {
                 self.target.drop_hidden(&maintenance, &name).await?;
             }
         }
-        // Tables wait in hidden schemas of the database that they go to, which the job's number does not tell. Where the role may not
-        // connect it has made nothing.
+        // Tables are staged in hidden schemas of their destination database, which the job's id
+        // does not identify. Search every database that the role can connect to, because it cannot
+        // have created anything in the others.
         let databases = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate \
              AND has_database_privilege(oid, 'CONNECT') ORDER BY 1";
         for row in ask(&maintenance, CONTEXT, databases).await? {
@@ -45,7 +47,7 @@ impl Restorer {
     async fn discard_schemas(&self, database: &str, prefix: &str) -> Result<(), Fault> {
         let session = match self.target.session(database).await {
             Ok(session) => session,
-            // Dropped meanwhile, or closed to us by other means.
+            // The database was dropped, or rejects the connection for another reason.
             Err(fault) if !fault.is_retryable() => return Ok(()),
             Err(fault) => return Err(fault),
         };
@@ -72,8 +74,9 @@ impl Restorer {
     }
 }
 
-/// Drops the tables of schemas, a few at once: the server may not have room for the locks of all. The marks of the restore are first, so that nobody publishes
-/// what is left, and then partitions before their tables.
+/// Drops the tables of `schemas` in batches, because the server may not be able to lock them all.
+/// The restore's marks go first, so that the remains cannot be published. Partitions are dropped
+/// before their parents.
 async fn drop_tables(session: &Session, schemas: &[String]) -> Result<(), Fault> {
     let schemas: Vec<String> = schemas.iter().map(|name| literal(name)).collect();
     let some = format!(

@@ -1,4 +1,4 @@
-//! What a restore's plan says to people: as a dry run's report, as one error, or as notes of the job.
+//! Presents a restore plan's findings as a dry run's report, as one error, or as job notes.
 
 use holdfast_source::{CheckFinding, CheckLevel, LayerReader, LoggedRestore, MemberCheck};
 use holdfast_types::{ErrorCode, Fault};
@@ -9,17 +9,17 @@ use super::selection::{Selection, TargetDatabase};
 use super::{Restorer, patterns};
 use crate::restore::{Finding, Level};
 
-/// Objects of a database that are named though they come back as they were; the others are counted.
+/// The maximum number of unchanged objects that are listed per database. The rest are only counted.
 const FINE_NAMED: usize = 1000;
 
-/// Objects that one error names.
+/// The maximum number of objects that one error lists.
 const BLOCKING_NAMED: usize = 100;
 
 impl RestorePlan<'_> {
-    /// One error for everything that keeps the restore from being done.
+    /// Fails with one error that lists everything that blocks the restore.
     ///
     /// # Errors
-    /// `FailedPrecondition` if anything does.
+    /// `FailedPrecondition` if any finding blocks it.
     pub(super) fn refuse(&self) -> Result<(), Fault> {
         let (mut list, mut hints, mut unnamed) = (Vec::new(), Vec::<&str>::new(), 0);
         for (database, finding) in &self.findings {
@@ -54,10 +54,10 @@ impl RestorePlan<'_> {
         })
     }
 
-    /// Notes with the job what comes back with a difference, and what is left out.
+    /// Adds job notes for the objects that are restored with a difference or left out.
     ///
     /// # Errors
-    /// The first that is missing, or will be refused by the server, if the job is strict.
+    /// If the job is strict, the first object that is missing or that the server will reject.
     pub(super) fn note(&self, restore: &LoggedRestore) -> Result<(), Fault> {
         let notes = &restore.notes;
         for (database, finding) in &self.findings {
@@ -70,7 +70,7 @@ impl RestorePlan<'_> {
             };
             match finding.level {
                 Level::Changed => notes.add(format!("{named}: {what}")),
-                // The step that meets it tells it. A strict job does not get that far.
+                // The step that fails reports this itself. A strict job fails before that.
                 Level::Refused if !notes.is_strict() => {}
                 Level::Missing | Level::Refused => {
                     let problem = format!("{named} is missing: {what}");
@@ -88,7 +88,7 @@ impl RestorePlan<'_> {
         Ok(())
     }
 
-    /// As a member's report: what keeps the restore from being done first.
+    /// Converts the findings to a member's report, with the blocking ones first.
     fn report(self) -> Vec<CheckFinding> {
         let mut findings = Vec::new();
         let mut restored: BTreeMap<Option<String>, usize> = BTreeMap::new();
@@ -113,7 +113,7 @@ impl RestorePlan<'_> {
         findings
     }
 
-    /// The restore in one line.
+    /// Summarises the restore in one line.
     fn summary(&self, restore: &LoggedRestore) -> String {
         let rows = match (restore.options.schema_only, restore.options.verify_data) {
             (false, _) => "with their rows",
@@ -140,7 +140,7 @@ impl RestorePlan<'_> {
     }
 }
 
-/// An object with its database before it, unless it is that itself.
+/// Prefixes an object with its database, unless the object is that database.
 fn placed(database: Option<&str>, object: &str) -> String {
     match database {
         Some(name) if object != format!("database {}", name.escape_debug()) => {
@@ -171,7 +171,8 @@ impl Restorer {
     /// See [`holdfast_source::LoggedSource::check_restore`].
     ///
     /// # Errors
-    /// What the server or the layer reader says, other than that the restore is not possible.
+    /// Any error from the server or the layer reader, except those that mean that the restore is
+    /// impossible.
     pub async fn check(
         &self,
         restore: &LoggedRestore,
@@ -188,7 +189,7 @@ impl Restorer {
             ),
             ..MemberCheck::default()
         };
-        // Nothing of it is kept: there is no job that it would be for.
+        // A dry run has no job, so the selection is not cached.
         let selection = match Selection::read(restore, layer_reader).await {
             Ok(selection) => selection,
             Err(fault) => {

@@ -1,4 +1,5 @@
-//! Builds what comes after the rows, compares what was loaded, and publishes.
+//! The end of a restore. It builds the objects that follow the rows, verifies the loaded data, and
+//! publishes.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -24,10 +25,11 @@ use crate::schema::Kind;
 use crate::sequences::{self, SequenceMode, SequenceValue};
 use crate::session::{Purpose, Session};
 
-/// The mark that what the target holds was compared. From then on more than rows is made.
+/// The mark that the target's contents were verified. The objects that follow the rows are only
+/// created after it.
 const COMPARED: &str = "phase/compared";
 
-/// Discards the progress of rows that a finish loads again.
+/// Discards the progress of rows that are reloaded while finishing.
 struct NoProgress;
 
 #[async_trait]
@@ -44,10 +46,12 @@ impl LoadProgress for NoProgress {
 }
 
 impl Restorer {
-    /// See [`holdfast_source::LoggedSource::finish_restore`]. Databases are finished one after the other, and then all are published.
+    /// See [`holdfast_source::LoggedSource::finish_restore`]. Finishes the databases one after the
+    /// other, and then publishes them all.
     ///
     /// # Errors
-    /// `Corrupted` if other rows were loaded than the backup counted; what the server or the layer reader says.
+    /// `Corrupted` if the loaded rows differ from the backup's counts, or any error from the server
+    /// or the layer reader.
     pub async fn finish(
         &self,
         restore: &LoggedRestore,
@@ -113,7 +117,8 @@ impl Restorer {
     ) -> Result<RowSum, Fault> {
         let maintenance = self.target.maintenance().await?;
         if !self.target.has_database(&maintenance, new.hidden()).await? {
-            // Published by a call that did not come to its end; or gone, which publishing will say.
+            // An interrupted call has already published the database. Or it is gone, which
+            // publishing will report.
             return match new.published_name(&maintenance).await? {
                 Some(name) => {
                     self.refuse_empty(definitions, new, name).await?;
@@ -166,7 +171,8 @@ impl Restorer {
             if !absent(new.marks(), &session).await?.is_empty() {
                 values = present(&session, values).await?;
             }
-            // Inside a layer the values of its end are never behind, unless a truncation after the instant began them anew.
+            // For a restore point inside a layer, the values from the layer's end are never too
+            // low, unless a later truncation restarted them.
             let to = match database.upto {
                 None => SequenceMode::Captured,
                 Some(_) => SequenceMode::AtLeastColumn,
@@ -200,7 +206,7 @@ impl Restorer {
         let session = tables.session().await?;
         if !tables.marks().exist(&session).await? {
             drop(session);
-            // Published, or gone: publishing tells.
+            // The tables are either published or gone. Publishing reports the latter.
             tables.publish().await?;
             return self.read_back(restore, database, &database.name).await;
         }
@@ -221,8 +227,8 @@ impl Restorer {
         Ok(sum)
     }
 
-    /// Sees to it that every part was loaded (a crash of the server empties unlogged tables), compares the sums with the backup's, and what the
-    /// target holds with the sums.
+    /// Loads any missing parts, because a server crash empties unlogged tables. Then compares the
+    /// loaded sums with the backup's, and the target's contents with the sums.
     async fn settle_rows(
         &self,
         restore: &LoggedRestore,
@@ -293,8 +299,9 @@ impl Restorer {
                 &reporter,
             );
             if let Err(fault) = compared.await {
-                // Found by a server that was killed right before: that empties unlogged tables, and nothing is damaged. This session, which
-                // is older than the comparison's, is broken then, and the next attempt loads them again.
+                // The mismatch may come from a server crash just before, which empties unlogged
+                // tables but damages nothing. In that case this session, which predates the
+                // comparison's, is broken. Its error causes a retry that reloads them.
                 marks.exist(session).await?;
                 return Err(fault);
             }
@@ -304,7 +311,8 @@ impl Restorer {
         Ok(total)
     }
 
-    /// Refuses to take an empty database for the one that an earlier call finished, if that had tables: somebody dropped it.
+    /// Fails if an earlier call finished a database with tables, but the database is now empty. It
+    /// must have been dropped externally.
     async fn refuse_empty(
         &self,
         definitions: &DatabaseSchema,
@@ -318,7 +326,7 @@ impl Restorer {
         }
     }
 
-    /// Reads what was restored by a call that did not come to its end.
+    /// Computes the row sum of the data that an interrupted call restored.
     async fn read_back(
         &self,
         restore: &LoggedRestore,
@@ -355,7 +363,7 @@ impl Restorer {
     }
 }
 
-/// The values whose sequences are there: those of an extension may be missing with it.
+/// Keeps the values whose sequences exist. A missing extension's sequences do not.
 async fn present(
     session: &Session,
     values: Vec<SequenceValue>,

@@ -1,4 +1,4 @@
-//! Restores into the empty database that a role was given which may not create any.
+//! Restores into an existing empty database, for a role that may not create databases.
 
 use holdfast_source::LoggedRestore;
 use holdfast_types::Fault;
@@ -8,8 +8,9 @@ use super::selection::SelectedDatabase;
 use crate::restore::{Marks, RestoreName, may_create_databases};
 
 impl Restorer {
-    /// Whether this restore goes into the empty database that has the name already: the role may not create any. Whoever began has decided it, with
-    /// the rights that the role had then.
+    /// Whether this restore goes into an existing empty database, because the role may not create
+    /// one. Once the restore has begun, the original decision stands, even if the role's privileges
+    /// change.
     pub(super) async fn is_in_place(
         &self,
         restore: &LoggedRestore,

@@ -1,4 +1,4 @@
-//! Where in its newest layer a database is restored to.
+//! Locates a restore point within a database's newest layer.
 
 use holdfast_source::LayerReader;
 use holdfast_types::{Fault, Position, Timestamp};
@@ -7,19 +7,20 @@ use super::selection::{LayerCatalog, broken};
 use crate::layout::Lsn;
 use crate::member::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog, end_after};
 
-/// Where in a database's newest layer an instant lies.
+/// The position of a restore point in a database's newest layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum InstantPosition {
-    /// At its end, or where the database was what it is at the end.
+    /// At the layer's end, or at a point with the same state.
     End,
-    /// Inside of its history: the commits before this are restored.
+    /// Inside the layer's history. The commits before this LSN are restored.
     Inside(Lsn),
-    /// Nowhere, and why.
+    /// Not covered by the layer, with the reason.
     Outside(String),
 }
 
 impl InstantPosition {
-    /// Finds it. No later commit in the log does not make it the end: definitions and tables without a key have no changes there.
+    /// Locates `as_of`. The absence of later commits in the change log does not prove that it
+    /// equals the end, because definitions and tables without a key are not logged.
     pub(super) async fn of(
         as_of: Option<Position>,
         layers: &[LayerCatalog],
@@ -69,7 +70,7 @@ impl InstantPosition {
     }
 }
 
-/// The layer that the newest one continues, which one with history does.
+/// Returns the parent of the newest layer. A layer with history always has one.
 pub(super) fn before(layers: &[LayerCatalog]) -> Result<&LayerCatalog, Fault> {
     match layers {
         [.., before, _] => Ok(before),
@@ -86,13 +87,15 @@ fn stood_still(before: &DatabaseCatalog, now: &DatabaseCatalog) -> bool {
     snapshot(before).is_some() && snapshot(before) == snapshot(now)
 }
 
-/// When the end of a layer was seen, if that is later than an instant: the layer may have what was committed in between, of which the log tells rows alone.
+/// Returns the time of the previous layer's final snapshot, if it is later than `as_of`. That layer
+/// may then contain commits after `as_of`, and the change log reveals only their rows.
 pub(super) fn seen_after(as_of: Position, before: &DatabaseCatalog) -> Option<Timestamp> {
     let seen = before.definitions.as_ref()?.taken_at;
     matches!(as_of, Position::Hlc(at) if at.wall < seen).then_some(seen)
 }
 
-/// The first commit whose time is later than an instant: neither it nor anything behind it is restored.
+/// Returns the first commit with a time later than `instant`. Neither it nor any following commit
+/// is restored.
 async fn first_after(
     layer: usize,
     times: &[CommitTimes],
@@ -164,7 +167,8 @@ mod tests {
         }
     }
 
-    /// A commit record may lie behind one of a later time, also in the object before. Nothing behind the first later one is restored.
+    /// A commit record may follow one with a later time, even one in the previous object. Nothing
+    /// after the first later commit is restored.
     #[tokio::test]
     async fn commits_of_inverted_times_end_before_the_first_later_one() {
         let parts: [&[(u64, u64)]; 3] = [
@@ -202,7 +206,8 @@ mod tests {
         }
     }
 
-    /// A layer of a database: its window, the time of its end, and which transactions its end shows.
+    /// Builds a layer from its window, its end time and the transactions that are visible at its
+    /// end.
     fn layer(
         number: usize,
         window: (u64, u64),
@@ -244,7 +249,8 @@ mod tests {
             (&busy, lsn(25), InstantPosition::Inside(Lsn(25))),
             (&idle, at(150), InstantPosition::End),
             (&idle, lsn(25), InstantPosition::End),
-            // The end of the layer before was only seen later, so that it may have what was committed after the instant.
+            // The previous layer's snapshot was taken later, so it may contain commits after the
+            // restore point.
             (&idle, at(102), InstantPosition::Inside(Lsn(30))),
         ] {
             let found = InstantPosition::of(as_of, layers, &layer_reader).await;

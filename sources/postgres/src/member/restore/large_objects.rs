@@ -1,4 +1,5 @@
-//! Restores large objects, each list of descriptions in a transaction with its mark; or only reads them.
+//! Restores large objects, or only reads them for verification. Each list of descriptions has its
+//! own transaction and mark.
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -17,19 +18,19 @@ use crate::restore::Marks;
 use crate::session::Session;
 use crate::tuple::{Field, Tuple, take};
 
-/// Columns of a chunk: number, offset, bytes.
+/// The number of columns in a chunk: OID, offset and bytes.
 const COLUMNS: usize = 3;
 
 type Chunks<'a> = BoxStream<'a, Result<LargeObjectChunk, Fault>>;
 
-/// Chunks in order, one of them read ahead.
+/// An ordered stream of chunks with one chunk of lookahead.
 struct PeekedChunks<'a> {
     chunks: Chunks<'a>,
     next: Option<LargeObjectChunk>,
 }
 
 impl PeekedChunks<'_> {
-    /// The next chunk of an object with a number up to `last`.
+    /// Returns the next chunk if its OID is at most `last`.
     async fn upto(&mut self, last: Oid) -> Result<Option<LargeObjectChunk>, Fault> {
         if self.next.is_none() {
             self.next = self.chunks.try_next().await?;
@@ -39,7 +40,8 @@ impl PeekedChunks<'_> {
 }
 
 impl Restorer {
-    /// Restores all large objects of a database; or reads them all, if rows are only verified. `roles` are those that exist.
+    /// Restores all large objects of a database, or only reads them if rows are only verified.
+    /// `roles` are the roles that exist on the target.
     pub(super) async fn large_objects(
         &self,
         restore: &LoggedRestore,
@@ -87,14 +89,14 @@ impl Restorer {
             let (owners, grants) = (restore.options.owners, restore.options.grants);
             let own = own.boxed();
             large_objects::restore(session, marks, &part, &objects, own, owners, grants).await?;
-            // What was restored by an earlier call is passed over.
+            // Skip the chunks that an earlier call restored.
             while ahead.upto(last).await?.is_some() {}
         }
         Ok(())
     }
 }
 
-/// The owners of a database's large objects: the schema does not name them.
+/// Returns the owners of a database's large objects, which the schema does not list.
 pub(super) async fn owners(
     database: &SelectedDatabase,
     layer_reader: &dyn LayerReader,
@@ -112,7 +114,8 @@ pub(super) async fn owners(
     Ok(owners)
 }
 
-/// Gives an object to the role that restores if its owner does not exist and that is no error, and nothing to other roles that do not exist.
+/// Adapts an object to the target's roles. If its owner is missing and the options allow that, the
+/// restoring role takes over. Grants to other missing roles are dropped.
 fn for_roles(
     object: &mut LargeObject,
     roles: &BTreeSet<String>,
@@ -130,7 +133,7 @@ fn for_roles(
     }
     if let Some(given) = &mut object.grants {
         *given = of_roles(given, roles);
-        // What it had as the owner is not granted to one that is not.
+        // If the original owner does not become the owner, it does not get its owner privileges.
         given.retain(|it| options.owners || it.grantee.as_ref() != Some(&object.owner));
     }
 }

@@ -1,4 +1,4 @@
-//! Loads rows, each part in a transaction with its mark.
+//! Loads rows. Each part has its own transaction, which also records its mark.
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -22,15 +22,15 @@ use crate::restore::{
 use crate::session::{Session, sql_state};
 use crate::tuple::take;
 
-/// Blocks that are prepared while one is sent.
+/// The number of blocks that are prepared while one is sent.
 const AHEAD: usize = 2;
 
 /// The base and the changes that a range of a relation covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct RangeContents {
-    /// Base objects, the end exclusive.
+    /// The half-open range of base objects.
     base: (u32, u32),
-    /// Parts of changed rows, the end exclusive.
+    /// The half-open range of parts of changed rows.
     changed: (u32, u32),
 }
 
@@ -69,7 +69,8 @@ fn read_bound(bytes: &[u8]) -> Result<(u8, u32), Fault> {
     }
 }
 
-/// The part of a base object; that of changed rows; and the one that says that there are no more.
+/// Returns the part name of a base object. `changed_part` names a part of changed rows, and
+/// `last_part` marks their end.
 fn base_part(oid: Oid, number: u32) -> String {
     format!("{oid}/b/{number}")
 }
@@ -90,7 +91,7 @@ struct PartLoader<'a> {
     target: LoadTarget,
     forms: Arc<RowForms>,
     oid: Oid,
-    /// Whether rows are written; otherwise they are read and summed as if.
+    /// Whether rows are written. Otherwise they are only read and summed.
     writes: bool,
     layer_reader: &'a dyn LayerReader,
 }
@@ -106,7 +107,8 @@ impl Restorer {
     /// See [`holdfast_source::LoggedSource::load`].
     ///
     /// # Errors
-    /// What the server or the layer reader says; `Corrupted` for layers that contradict each other; a full or failing disk.
+    /// Any error from the server or the layer reader, `Corrupted` if the layers contradict each
+    /// other, or a full or failing disk.
     pub async fn load(
         &self,
         restore: &LoggedRestore,
@@ -125,8 +127,8 @@ impl Restorer {
             .await
     }
 
-    /// Loads the parts of a relation in a range. A check that refuses a row is put off with all others, and is told of when it is put back; the
-    /// parts are tried again then.
+    /// Loads a relation's parts in `range`. If a check constraint rejects a row, all checks are
+    /// deferred and the parts are retried. The violation is reported when the check is added back.
     pub(super) async fn load_range(
         &self,
         restore: &LoggedRestore,
@@ -140,7 +142,7 @@ impl Restorer {
         self.put_checks_off(restore, database, loaded.await).await
     }
 
-    /// If a check refused a row, puts all checks off, and asks for another try.
+    /// If a check constraint rejected a row, defers all checks and returns a retryable error.
     pub(super) async fn put_checks_off(
         &self,
         restore: &LoggedRestore,
@@ -237,7 +239,7 @@ fn find<'a>(
         })
 }
 
-/// The parts that must have been loaded before a relation is whole.
+/// Returns the parts that must be loaded for a relation to be complete.
 pub(super) async fn parts_of(
     database: &SelectedDatabase,
     relation: &SelectedRelation,
@@ -276,12 +278,12 @@ impl PartLoader<'_> {
         rows: BoxStream<'_, Result<RowBlock, Fault>>,
         sum: &Mutex<RowSum>,
     ) -> Result<LoadOutcome, Fault> {
-        // The first rows are ready when the stream is.
+        // Prepare the first rows before taking a stream.
         let mut rows = rows.peekable();
         Pin::new(&mut rows).peek().await;
         let stream = self.restorer.stream().await?;
         let note = || {
-            // All rows have passed: what is left is to make them durable.
+            // All rows are sent, so release the stream. Only the commit remains.
             drop(stream);
             let json = to_json(&*lock(sum)).ok()?;
             String::from_utf8(json.into()).ok()
@@ -293,7 +295,7 @@ impl PartLoader<'_> {
         load_noted(&self.session, marks, &self.target, part, rows, note).await
     }
 
-    /// Loads what is still valid of a base object.
+    /// Loads the rows of a base object that are still valid.
     async fn base(
         &self,
         number: u32,
@@ -354,7 +356,7 @@ impl PartLoader<'_> {
                 let done = loaded(outcome, read, &sum);
                 self.tell(progress, bound(1, number + 1), done).await?;
             }
-            // What was loaded before, or lies before the range, is passed over.
+            // Skip the rows that were loaded earlier or precede the range.
             while self.batch(&parts, &sum).await?.rows > 0 {}
             number += 1;
         }

@@ -1,4 +1,5 @@
-//! What a pattern such as `shop.public.*` stands for and a restore of tables does not bring: views, functions and the like.
+//! Reports the objects that match a pattern such as `shop.public.*` but that a table restore skips,
+//! such as views and functions.
 
 use holdfast_source::LoggedRestore;
 use holdfast_types::{DatabaseName, Fault, TableName, Target};
@@ -9,10 +10,10 @@ use super::selection::SelectedDatabase;
 use crate::restore::{Finding, listed};
 use crate::schema::{Entry, EntryId, Kind};
 
-/// Objects of a kind that a note names; the others are counted.
+/// The maximum number of objects of one kind that a note lists. The rest are only counted.
 const NAMED: usize = 10;
 
-/// Kinds that patterns leave out.
+/// The kinds of objects that patterns do not restore.
 pub(super) const KINDS: [Kind; 6] = [
     Kind::View,
     Kind::MaterializedView,
@@ -22,7 +23,8 @@ pub(super) const KINDS: [Kind; 6] = [
     Kind::ForeignTable,
 ];
 
-/// Objects that lie where a pattern points, and are no tables and not needed by one.
+/// Returns the objects that match a pattern, but are neither tables nor dependencies of a restored
+/// table.
 fn left_out<'a>(
     restore: &LoggedRestore,
     database: &SelectedDatabase,
@@ -50,7 +52,7 @@ fn left_out<'a>(
     Ok(entries.filter(is_meant).collect())
 }
 
-/// The same as findings.
+/// Returns the skipped objects as findings.
 pub(super) fn findings(
     restore: &LoggedRestore,
     database: &SelectedDatabase,
@@ -62,7 +64,7 @@ pub(super) fn findings(
     Ok(found.collect())
 }
 
-/// The same in one sentence, with counts and some names.
+/// Summarises the skipped objects in one sentence, with counts and some names.
 pub(super) fn note(
     restore: &LoggedRestore,
     database: &SelectedDatabase,

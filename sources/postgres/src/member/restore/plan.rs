@@ -1,5 +1,6 @@
-//! What a restore will make, and what becomes of each object: planned from what it takes of the backup and from what is on the server. A dry run shows the
-//! findings, and a restore refuses by them, notes them, and makes what is planned.
+//! The restore plan: what will be created, and the outcome for each object. It is derived from the
+//! selected backup data and the state of the target server. A dry run shows the findings. A restore
+//! fails on the blocking ones, notes the others, and then executes the plan.
 
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
@@ -19,26 +20,26 @@ use crate::restore::{
 use crate::schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
 use crate::session::Session;
 
-/// What a restore will make.
+/// The objects that a restore will create.
 pub(super) struct RestorePlan<'a> {
-    /// The server, with the roles that there will be.
+    /// The target server, including the roles that the restore will create.
     pub(super) target: TargetFacts,
-    /// Statements that make roles, memberships and tablespaces, which are made first.
+    /// The statements that create roles, memberships and tablespaces. They run first.
     pub(super) globals: Vec<GlobalStatement>,
-    /// Databases that are made, or get tables, in this order.
+    /// The databases to create or to add tables to, in order.
     pub(super) databases: Vec<PlannedDatabase<'a>>,
-    /// What becomes of the server's own objects, and of those of each database.
+    /// The findings, each with its database, or `None` for the server's own objects.
     pub(super) findings: Vec<(Option<String>, Finding)>,
 }
 
-/// A database that is made, or gets tables.
+/// A database to create or to add tables to.
 pub(super) struct PlannedDatabase<'a> {
     pub(super) selected: &'a SelectedDatabase,
     pub(super) definitions: DatabaseSchema,
     pub(super) contents: Contents,
 }
 
-/// What is made: a whole database, or tables in one that exists.
+/// The contents to create: a whole database, or tables in an existing one.
 pub(super) enum Contents {
     Database(Box<DatabaseRestore>),
     Tables(Box<(TableRestore, TablePlan)>),
@@ -54,10 +55,11 @@ impl RestorePlan<'_> {
 }
 
 impl Restorer {
-    /// Plans a restore. Nothing is changed, on the server or of what is kept of jobs.
+    /// Plans a restore. This changes neither the server nor the cached state of jobs.
     ///
     /// # Errors
-    /// What the server or the layer reader says, other than that something is not possible.
+    /// Any error from the server or the layer reader, except those that mean that something cannot
+    /// be restored.
     pub(super) async fn plan<'a>(
         &self,
         restore: &LoggedRestore,
@@ -100,7 +102,7 @@ impl Restorer {
             let definitions = self.definitions(restore, selected, &plan.target, layer_reader);
             let mut findings = match definitions.await {
                 Ok(definitions) if is_bare(restore, selected, &definitions.archive) => {
-                    // It may have had tables that the backup could not read.
+                    // The database may have had tables that the backup could not read.
                     plan.add(Some(&selected.name), selected.without.findings());
                     continue;
                 }
@@ -118,7 +120,7 @@ impl Restorer {
                     });
                     findings
                 }
-                // A table that inherits from one that is not restored.
+                // A table inherits from one that is not restored.
                 Err(fault) if fault.code == ErrorCode::FailedPrecondition => {
                     vec![Finding::of_fault(object(selected), fault)?]
                 }
@@ -186,12 +188,12 @@ impl Restorer {
     }
 }
 
-/// A database as findings name it.
+/// Returns a database's name as it appears in findings.
 fn object(selected: &SelectedDatabase) -> String {
     format!("database {}", selected.name.escape_debug())
 }
 
-/// What goes under a name that something else of the same restore gets.
+/// Returns a finding for each object whose new name collides with another in the same restore.
 fn twins(selected: &SelectedDatabase, taken: &mut BTreeSet<[String; 3]>) -> Vec<Finding> {
     let name = |schema: &str, name: &str| {
         let names = [selected.name.as_str(), schema, name];
@@ -213,7 +215,8 @@ fn twins(selected: &SelectedDatabase, taken: &mut BTreeSet<[String; 3]>) -> Vec<
     twins.collect()
 }
 
-/// Partitions that are not restored though their parent is: its rows would be missing without a word.
+/// Returns a finding for each partition or parent that is not restored although its counterpart is.
+/// Rows would otherwise be missing silently.
 fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Vec<Finding> {
     let Some(chosen) = selected.chosen() else {
         return Vec::new();
@@ -237,7 +240,7 @@ fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Ve
         .collect()
 }
 
-/// Large objects, of which the schema says nothing.
+/// Returns the finding for large objects, which the schema does not list.
 async fn of_large_objects(
     restore: &LoggedRestore,
     selected: &SelectedDatabase,
@@ -271,7 +274,7 @@ async fn of_large_objects(
     }))
 }
 
-/// Roles, memberships and tablespaces, which come with a whole source.
+/// Reads the roles, memberships and tablespaces. They are only restored with a whole source.
 async fn globals(
     restore: &LoggedRestore,
     selection: &Selection,
@@ -290,12 +293,12 @@ async fn globals(
     from_json(&bytes).map(Some)
 }
 
-/// Databases that every server has: without anything in them they are not restored with a whole source.
+/// The databases that every server has. A restore of a whole source skips them if they are empty.
 pub(super) const OWN_DATABASES: [&str; 2] = ["postgres", "template1"];
 
-/// Whether a database is one that every server has, and holds nothing.
+/// Whether a database is skipped because every server has it and it is empty.
 ///
-/// Of a restore of globals alone no database is made.
+/// A restore of only globals skips all databases.
 pub(super) fn is_bare(
     restore: &LoggedRestore,
     database: &SelectedDatabase,
@@ -309,9 +312,10 @@ pub(super) fn is_bare(
         && database.relations.is_empty()
         && archive.entries.iter().all(|entry| match entry.kind() {
             Kind::Session | Kind::Database | Kind::Rights | Kind::Remark => true,
-            // Before version 15 it belonged to another role than in a new database of today.
+            // Before version 15, `public` had a different owner than in a new database of later
+            // versions.
             Kind::Schema => entry.name == "public",
-            // What the backup itself held on to.
+            // The backup's own publication.
             Kind::Publication => entry.name.starts_with(OWN_PUBLICATIONS),
             _ => false,
         })

@@ -1,8 +1,10 @@
 //! The objects related to tables that are restored into an existing database.
 //!
-//! `DROP … CASCADE` takes more along than a table: foreign keys of others that point to it, views, and, with a schema, its owner and rights. Where tables come
-//! back under their own names, their schemas come back too, and what else is missing is named with the statement that makes it: a restore changes no table
-//! that lives. Where tables are beside living ones, it is said how rows are copied back.
+//! `DROP … CASCADE` removes more than a table: views, other tables' foreign keys to it and, for a
+//! schema, its owner and privileges. If tables are restored under their own names, their schemas
+//! are recreated too. Other missing objects are only reported, each with the statement that
+//! recreates it, because a restore never changes a live table. If tables are restored next to live
+//! ones, the notes explain how to copy rows back.
 
 use holdfast_source::LoggedRestore;
 use holdfast_types::{Fault, NEXT_STEP, TableName, Target, with_ending};
@@ -21,59 +23,64 @@ use crate::text_row::ask;
 
 const CONTEXT: &str = "cannot look at what is around the restored tables";
 
-/// Missing foreign keys that are named with their statements; the others are counted.
+/// The maximum number of missing foreign keys that are listed with their statements. The rest are
+/// only counted.
 const KEYS: usize = 50;
 
-/// The same of other missing objects.
+/// The same limit for other missing objects.
 const NAMED: usize = 10;
 
-/// Tables beside living ones of which it is said what to do with them.
+/// The maximum number of renamed tables for which next steps are suggested.
 const BESIDE: usize = 3;
 
-/// The longest note that a job keeps whole, in bytes: a statement that is cut must not be shown.
+/// The maximum length of a note that a job stores untruncated, in bytes. A truncated statement must
+/// not be shown.
 const LONGEST: usize = 600;
 
 /// The schemas, foreign keys and other objects related to the restored tables.
 #[derive(Debug, Default)]
 pub(super) struct RelatedObjects {
-    /// For each schema that tables come back to, the statements that make it as it was.
+    /// The statements that recreate each schema that tables return to.
     schemas: BTreeMap<String, String>,
-    /// Foreign keys of other tables that point to those which come back.
+    /// Other tables' foreign keys to the restored tables.
     keys: Vec<ForeignKey>,
-    /// What else needs these tables, or is in their schemas, and is not restored.
+    /// Other objects that depend on these tables or are in their schemas, and are not restored.
     others: Vec<DependentObject>,
-    /// Tables that were asked for and get other names than they had.
+    /// The requested tables that are restored under a new name.
     renamed: Vec<StagedTable>,
 }
 
 /// A foreign key of a table that is not restored.
 #[derive(Debug)]
 struct ForeignKey {
-    /// What it is called in messages.
+    /// The key's name in messages.
     object: String,
-    /// Its table, qualified and quoted.
+    /// The qualified and quoted name of the key's table.
     table: String,
-    /// Its name.
+    /// The constraint's name.
     name: String,
-    /// What makes it again while the application writes: it is added for new rows, and then the others are checked.
+    /// The SQL that recreates the key without blocking writes. It adds the key for new rows, and
+    /// then validates the existing ones.
     apart: String,
-    /// What makes it again at once. Before version 18 a partitioned table has none that is not valid.
+    /// The SQL that recreates the key in one step. Before version 18, a partitioned table cannot
+    /// have a `NOT VALID` foreign key.
     whole: String,
 }
 
-/// A view, function or the like.
+/// A view, function or similar object.
 #[derive(Debug)]
 struct DependentObject {
     object: String,
     schema: String,
-    /// Its qualified and quoted name, if it is a view that needs a restored table.
+    /// The qualified and quoted name, if this is a view that depends on a restored table.
     view: Option<String>,
-    /// What makes it again.
+    /// The SQL that recreates the object.
     mend: String,
 }
 
 impl RelatedObjects {
-    /// What is around the tables of one database. Tables that go into another database than they were in have left it behind.
+    /// Finds the objects related to one database's tables. There are none if the tables are
+    /// restored into a different database.
     pub(super) fn of(
         restore: &LoggedRestore,
         database: &SelectedDatabase,
@@ -114,7 +121,8 @@ impl RelatedObjects {
         })
     }
 
-    /// Says what else is missing, and what can be done next. `are_as_they_were`: whether schemas that were missing have their owners and rights.
+    /// Notes the objects that are still missing, and the possible next steps. `are_as_they_were` is
+    /// true if the recreated schemas got their owners and privileges.
     async fn tell(
         &self,
         session: &Session,
@@ -167,7 +175,7 @@ impl RelatedObjects {
 }
 
 impl Restorer {
-    /// Publishes tables, and sees to what is around them.
+    /// Publishes tables, recreates their missing schemas and reports related objects.
     ///
     /// # Errors
     /// As [`TableRestore::publish`].
@@ -184,7 +192,7 @@ impl Restorer {
             around.schemas.remove(&row.text(0));
         }
         let are_as_they_were = tables.publish_into(&around.schemas).await?;
-        // The tables are there: nothing around them fails the job.
+        // The tables are published, so an error about related objects must not fail the job.
         let telling = around.tell(&session, restore, are_as_they_were);
         if let Err(fault) = Box::pin(telling).await {
             restore.notes.add(fault.to_string());
@@ -194,7 +202,7 @@ impl Restorer {
 }
 
 impl ForeignKey {
-    /// `None` if its own table is restored too, and it with that.
+    /// Returns `None` if the key's own table is restored too, which includes the key.
     fn of(
         entry: &Entry,
         by_id: &BTreeMap<EntryId, &Entry>,
@@ -223,7 +231,7 @@ impl ForeignKey {
         })
     }
 
-    /// What makes it again, if its table is there and it is not.
+    /// Returns the SQL that recreates the key, if it is missing and its table exists.
     async fn missing(&self, session: &Session) -> Result<Option<&str>, Fault> {
         let sql = format!(
             "SELECT c.relkind = 'p' FROM pg_catalog.pg_class AS c WHERE c.oid = pg_catalog.to_regclass({}) \
@@ -240,13 +248,13 @@ impl ForeignKey {
     }
 }
 
-/// What can be done with a table under another name, if the one that had its name is there.
+/// Suggests next steps for a renamed table, if a table with the original name exists.
 async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String>, Fault> {
     let living = qualified(&table.schema, &table.name);
     if !exists(session, "to_regclass", &living).await? {
         return Ok(Vec::new());
     }
-    // Names as people write them: in quotes only where they must be.
+    // Format the names for people, with quotes only where necessary.
     let sql = format!(
         "SELECT pg_catalog.format('%I.%I', {schema}, {name}), pg_catalog.format('%I.%I', {}, {}), pg_catalog.quote_ident({name}), pg_catalog.quote_ident({})",
         literal(&table.to_schema),
@@ -284,8 +292,9 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
     Ok(copy.into_iter().chain(swap).collect())
 }
 
-/// The statement that brings back rows as they were, and leaves those alone that came since. Of each column it is said whether it is one of the primary
-/// key; `None` without a key.
+/// Builds the statement that copies the restored rows over the live ones and keeps rows that were
+/// added since. Each column has a flag for whether it is in the primary key. Returns `None` if
+/// there is no key.
 fn copy_statement(old: &str, new: &str, columns: &[(String, bool)]) -> Option<String> {
     let list = |names: Vec<&str>| names.join(", ");
     let all = list(columns.iter().map(|(name, _)| name.as_str()).collect());
@@ -309,7 +318,7 @@ fn needs_one(entry: &Entry, ids: &BTreeSet<EntryId>) -> bool {
     entry.needs.iter().any(|need| ids.contains(need))
 }
 
-/// Whether a table was asked for by itself, and did not come with another one.
+/// Whether a table was requested by name, and not included through another.
 fn is_named(restore: &LoggedRestore, database: &SelectedDatabase, table: &StagedTable) -> bool {
     let name = TableName {
         database: database.name.clone(),
@@ -318,7 +327,7 @@ fn is_named(restore: &LoggedRestore, database: &SelectedDatabase, table: &Staged
     matches!(&restore.target, Target::Tables(names) if names.contains(&name))
 }
 
-/// An archive of some entries alone.
+/// Builds an archive with only these entries.
 fn only<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Archive {
     Archive {
         database: String::new(),
@@ -328,7 +337,8 @@ fn only<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Archive {
     }
 }
 
-/// The statements that make a schema with its owner and its rights, as far as there are roles for them.
+/// Builds the statements that create a schema with its owner and privileges, skipping roles that do
+/// not exist.
 fn schema_statements(
     schema: &str,
     restore: &LoggedRestore,
@@ -356,7 +366,8 @@ fn schema_statements(
     Some(sql.join("\n"))
 }
 
-/// Views that need some tables, and what else is in some schemas; not what is restored.
+/// Returns the views that depend on `tables` and the other objects in `schemas`, except those that
+/// are restored.
 fn others(
     definitions: &DatabaseSchema,
     tables: &BTreeSet<EntryId>,

@@ -1,10 +1,11 @@
-//! What the layers' changes make of a relation: its rows that changed, as they are at the end of the restore, and which rows of the base are
-//! no longer valid.
+//! A relation's net changes across the layers: the final state of its changed rows, and the base
+//! rows that are obsolete.
 //!
-//! The changes of all layers are folded into one sorted file on the worker's disk, with a filter and an index in front of it.
-//! History may lack values that an update left as they were. They come from the row that had a key at the start of the history: if
-//! older layers changed that row, from there, else from the base. Each row of the base that is such an origin is met exactly once, when
-//! the base is loaded, and the completed row is loaded in its place.
+//! The changes of all layers are folded into one sorted file on the worker's disk, with a filter
+//! and an index. History may lack values that an update left unchanged. They come from the row that
+//! had the key at the start of the history, either from an older layer's changes or from the base.
+//! Each such base row is visited exactly once while the base is loaded, and the completed row is
+//! loaded in its place.
 
 use futures::TryStreamExt;
 use holdfast_env::Env;
@@ -25,10 +26,10 @@ use crate::restore::RowBlock;
 use crate::tuple::{self, Tuple};
 use bytes::{Bytes, BytesMut};
 
-/// Bytes of changes of one relation that are sorted in memory before they go to the disk.
+/// The bytes of one relation's changes that are sorted in memory before they spill to disk.
 const SORT_MEMORY: usize = 16 << 20;
 
-/// Bytes of changed rows that are read from the disk at once.
+/// The size of one batch of changed rows read from disk, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
 fn new_fold(scratch: &ScratchDir, keep: KeepVersions, part: &str) -> Result<Fold, Fault> {
@@ -36,14 +37,14 @@ fn new_fold(scratch: &ScratchDir, keep: KeepVersions, part: &str) -> Result<Fold
     Ok(Fold::new(keep, disk, &scratch.part(part)?, SORT_MEMORY))
 }
 
-/// The rows of a relation that changed. Its files are removed with it.
+/// The changed rows of a relation. Dropping this removes its files.
 #[derive(Debug)]
 pub(super) struct RelationChanges {
     layout: Layout,
     rows: NetChanges,
-    /// Whether a row of the base is no longer valid.
+    /// The keys of the obsolete base rows.
     touched: Mutex<ChangedKeys>,
-    /// Rows that lack values of a row of the base, by the key of that one.
+    /// The incomplete rows, keyed by the base row that has their missing values.
     origins: Option<ChangedKeys>,
     /// Dropped after the files.
     _scratch: ScratchDir,
@@ -53,7 +54,8 @@ impl RelationChanges {
     /// Reads the changes of all layers.
     ///
     /// # Errors
-    /// A full or failing disk; `Corrupted` for layers that contradict each other; what the layer reader says.
+    /// A full or failing disk, `Corrupted` if the layers contradict each other, or any error from
+    /// the layer reader.
     pub(super) async fn read(
         scratch: &ScratchDir,
         selected: &SelectedDatabase,
@@ -124,10 +126,11 @@ impl RelationChanges {
         .await
     }
 
-    /// What remains of rows of the base: those that were not touched, and those completed by them. Adds what remains to a sum. Blocking.
+    /// Filters a block of base rows. Keeps the unchanged rows, and adds the changed rows that they
+    /// complete. Adds the result to `sum`. Blocking.
     ///
     /// # Errors
-    /// `Corrupted` for rows of another form; a failing disk.
+    /// `Corrupted` if a row does not match the layout, or a failing disk.
     pub(super) fn filter(
         &self,
         bytes: &Bytes,
@@ -164,7 +167,7 @@ impl RelationChanges {
         Ok(kept.into_block())
     }
 
-    /// The final rows that changed, cut into parts of about so many bytes.
+    /// Returns the final changed rows, split into parts of about `part_size` bytes.
     pub(super) fn parts(&self, part_size: u64) -> ChangedParts {
         ChangedParts {
             rows: self.rows.rows(),
@@ -175,10 +178,10 @@ impl RelationChanges {
     }
 }
 
-/// A block of which everything remains; adds it to a sum. Blocking.
+/// Keeps all rows of a block and adds them to `sum`. Blocking.
 ///
 /// # Errors
-/// `Corrupted` for rows of another form.
+/// `Corrupted` if a row does not match the layout.
 pub(super) fn unchanged(
     bytes: &Bytes,
     rows: &[Range<usize>],
@@ -198,7 +201,8 @@ pub(super) fn unchanged(
     Ok(kept.into_block())
 }
 
-/// What remains of a block: a piece of it, copied only if something in the middle goes or another row comes.
+/// The rows that remain of a block. They stay a slice of it, and are only copied if a row in the
+/// middle is removed or another row is added.
 struct BlockRemainder<'a> {
     block: &'a Bytes,
     run: Range<usize>,
@@ -216,7 +220,7 @@ impl<'a> BlockRemainder<'a> {
         }
     }
 
-    /// Keeps a row, which lies in the block.
+    /// Keeps a row of the block.
     fn keep(&mut self, row: Range<usize>) {
         if self.copied.is_none() && (self.rows == 0 || self.run.end == row.start) {
             let start = if self.rows == 0 {
@@ -232,7 +236,7 @@ impl<'a> BlockRemainder<'a> {
         }
     }
 
-    /// Takes a row from elsewhere.
+    /// Adds a row from outside the block.
     fn put(&mut self, row: &[u8]) {
         let (block, run) = (self.block, self.run.clone());
         let copied = self.copied.get_or_insert_with(|| {
@@ -259,7 +263,7 @@ fn outside() -> Fault {
     Fault::new(ErrorCode::Corrupted, "a row lies outside its block")
 }
 
-/// Takes one row out of a block.
+/// Parses one row of a block.
 pub(super) fn parse(bytes: &Bytes, range: &Range<usize>, columns: usize) -> Result<Tuple, Fault> {
     if range.start > range.end || range.end > bytes.len() {
         return Err(outside());
@@ -275,13 +279,13 @@ async fn blocking<T: Send + 'static>(
     scratch.env().blocking(move || work(own)).await
 }
 
-/// One layer's changes of a relation.
+/// One layer's changes to a relation.
 struct LayerChanges<'a> {
     layer_reader: &'a dyn LayerReader,
     layer: usize,
     names: &'a [String],
     layout: Arc<Layout>,
-    /// Every version before this position, or the final rows.
+    /// With `Some`, reads every version before this position. With `None`, reads the final rows.
     upto: Option<Lsn>,
 }
 
@@ -332,7 +336,7 @@ impl<'a> LayerChanges<'a> {
     }
 }
 
-/// The state at an instant in a history, over the older layers' changes. Blocking.
+/// Computes the state at `upto` in a history, on top of the older layers' changes. Blocking.
 fn as_of(
     scratch: &ScratchDir,
     older: NetChanges,
@@ -365,7 +369,7 @@ fn as_of(
     fold.finish()
 }
 
-/// The rows that still lack values, by the key of the row that has them. Blocking.
+/// Indexes the incomplete rows by the key of the base row that has their missing values. Blocking.
 fn origins(scratch: &ScratchDir, rows: &NetChanges) -> Result<Option<ChangedKeys>, Fault> {
     let mut fold = new_fold(scratch, KeepVersions::Last, "origins")?;
     let mut any = false;
@@ -394,27 +398,27 @@ fn origins(scratch: &ScratchDir, rows: &NetChanges) -> Result<Option<ChangedKeys
     })
 }
 
-/// Final rows, cut into parts: the same parts whenever they are cut.
+/// The final rows, split into parts. The split is deterministic.
 #[derive(Debug)]
 pub(super) struct ChangedParts {
     rows: FoldedRows,
     part_size: u64,
-    /// Bytes that the present part still takes.
+    /// The remaining capacity of the current part, in bytes.
     left: u64,
     is_over: bool,
 }
 
 impl ChangedParts {
-    /// Begins the next part; `false` if there is none.
+    /// Begins the next part. Returns `false` if there is none.
     pub(super) fn begin(&mut self) -> bool {
         self.left = self.part_size;
         !self.is_over
     }
 
-    /// The next rows of the present part, none at its end; they are added to a sum. Blocking.
+    /// Returns the current part's next rows, or none at its end, and adds them to `sum`. Blocking.
     ///
     /// # Errors
-    /// A failing disk.
+    /// The disk fails.
     pub(super) fn next_rows(
         &mut self,
         forms: &RowForms,
@@ -426,7 +430,7 @@ impl ChangedParts {
                 self.is_over = true;
                 break;
             };
-            // One that lacks values is loaded with the row of the base that has them.
+            // An incomplete row is loaded with the base row that has its missing values.
             if let Op::Put { row, origin: None } = entry.op {
                 if !row.is_whole() {
                     return Err(contradiction("a changed row lacks values"));

@@ -13,9 +13,10 @@ use crate::restore::RestoreProgress;
 pub(super) struct RestoreReporter {
     notes: Notes,
     steps: Steps,
-    /// Its name at the target.
+    /// The database's name on the target.
     database: String,
-    /// Problems that were told: they are told again at the end, for whoever went on with the restore.
+    /// The problems reported so far, to avoid duplicates. They are all repeated at the end, in case
+    /// another worker resumed the restore.
     problems: Mutex<BTreeSet<String>>,
 }
 

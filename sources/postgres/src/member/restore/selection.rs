@@ -1,5 +1,5 @@
-//! What a restore takes of a backup: its databases as of an instant, and for each relation which objects of which layer hold its rows, and which layers'
-//! changes lie over them.
+//! The data that a restore selects from a backup. It has the databases as of the restore point and,
+//! for each relation, its base objects and the layers whose changes apply.
 
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, Target};
@@ -23,37 +23,39 @@ pub(super) use crate::member::lineage::{Base, BaseObject, LayerCatalog, broken};
 pub(super) struct SelectedRelation {
     pub(super) layout: Layout,
     pub(super) base: Base,
-    /// The database's layers whose changes count, oldest first.
+    /// The indexes of the layers whose changes apply, oldest first.
     pub(super) changes: Vec<usize>,
 }
 
-/// Where a database's contents go.
+/// The destination of a database's contents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum TargetDatabase {
-    /// Into a new database: whole, or some of its tables.
+    /// A new database, with everything (`None`) or with some tables.
     New(Option<BTreeSet<Oid>>),
-    /// Into a database that exists.
+    /// An existing database.
     Existing(Vec<StagedTable>),
 }
 
-/// One database.
+/// One selected database.
 #[derive(Debug)]
 pub(super) struct SelectedDatabase {
-    /// Its place in the restore: what is hidden is named by it.
+    /// The database's index in the restore. The names of hidden objects include it.
     pub(super) number: u32,
-    /// Its layers, oldest first.
+    /// The database's layers, oldest first.
     pub(super) layers: Vec<LayerCatalog>,
-    /// The commits before this are restored; `None`: all.
+    /// The commits before this LSN are restored. `None` restores all.
     pub(super) upto: Option<Lsn>,
-    /// The name that it gets, or that it has.
+    /// The database's name on the target.
     pub(super) name: String,
     pub(super) into: TargetDatabase,
-    /// Sorted by object id.
+    /// The relations, sorted by OID.
     pub(super) relations: Vec<SelectedRelation>,
     pub(super) without: SkippedObjects,
-    /// Whether a new database is made of the empty one that has its name: the role that restores may not create any.
+    /// Whether the restore fills an existing empty database of that name, because the restoring
+    /// role may not create one.
     pub(super) in_place: OnceCell<bool>,
-    /// What puts tables into a database that exists: made once, for it knows all of them.
+    /// The restore of tables into an existing database. It is built once, because it holds the list
+    /// of all tables.
     pub(super) existing: OnceLock<TableRestore>,
 }
 
@@ -62,7 +64,7 @@ impl SelectedDatabase {
         self.layers.last().ok_or_else(|| broken("it has no layer"))
     }
 
-    /// The name that it had.
+    /// Returns the database's name at the source.
     pub(super) fn source_name(&self) -> Result<&str, Fault> {
         Ok(&self.newest()?.catalog.facts.name)
     }
@@ -72,7 +74,7 @@ impl SelectedDatabase {
         self.relations.get(place.ok()?)
     }
 
-    /// The objects under all changes of a relation, and the layer that has them.
+    /// Returns the layer that has a relation's base objects, and the objects.
     pub(super) async fn base_objects(
         &self,
         relation: &SelectedRelation,
@@ -82,7 +84,7 @@ impl SelectedDatabase {
         base.objects(&self.layers, oid, layer_reader).await
     }
 
-    /// The tables that are restored; `None`: all, with everything else.
+    /// Returns the tables to restore, or `None` for the whole database.
     pub(super) fn chosen(&self) -> Option<BTreeSet<Oid>> {
         match &self.into {
             TargetDatabase::New(tables) => tables.clone(),
@@ -92,7 +94,7 @@ impl SelectedDatabase {
         }
     }
 
-    /// Whether changes of a relation are looked for at all.
+    /// Whether any layer may have changes for this relation.
     pub(super) fn has_changes(&self, relation: &SelectedRelation) -> bool {
         relation.changes.iter().any(|place| {
             let layer = self.layers.get(*place);
@@ -106,18 +108,19 @@ impl SelectedDatabase {
                 Some(_) => !layer.catalog.versions.is_empty(),
                 None => !layer.catalog.rows.is_empty(),
             };
-            // Whatever has versions in the window has a last one, be it a deletion, unless a truncation took it.
+            // A row with versions in the window also has a final version, possibly a deletion,
+            // unless a truncation removed it.
             let has_rows = entry.changes.is_none_or(|it| it.rows > 0) || entry.truncated.is_some();
             has_objects && has_rows
         })
     }
 
-    /// Where the restore ends inside a layer, if it does.
+    /// Returns the restore point if it lies inside the layer at `place`.
     pub(super) fn history_of(&self, place: usize) -> Option<Lsn> {
         self.upto.filter(|_| place + 1 == self.layers.len())
     }
 
-    /// Says which objects and changes make up each relation.
+    /// Determines the objects and changes that make up each relation.
     fn resolve(&mut self) -> Result<(), Fault> {
         let chosen = self.chosen();
         let is_chosen = |oid: &Oid| {
@@ -138,7 +141,7 @@ impl SelectedDatabase {
         let oid = entry.layout.oid;
         let truncated = |place: usize, entry: &RelationEntry| match self.history_of(place) {
             Some(upto) => self.layers.get(place).and_then(|layer| {
-                // They are sorted.
+                // The truncations are sorted.
                 let truncations = &layer.catalog.truncations;
                 let next = truncations.partition_point(|(of, at)| (*of, at.commit) < (oid, upto));
                 let (of, at) = truncations.get(next.checked_sub(1)?)?;
@@ -158,18 +161,20 @@ impl SelectedDatabase {
     }
 }
 
-/// All databases of a restore, in the order of their numbers.
+/// All databases of a restore, sorted by index.
 #[derive(Debug)]
 pub(super) struct Selection {
     pub(super) databases: Vec<SelectedDatabase>,
 }
 
 impl Selection {
-    /// Reads the catalogs of all layers, and chooses.
+    /// Reads the catalog files of all layers and selects the data to restore.
     ///
     /// # Errors
-    /// `NotFound` for what the backup does not have; `NotCovered`, naming all objects whose state at the instant is not known, or a partition that the
-    /// backup was made without; `Corrupted` for layers that do not follow each other.
+    /// * `NotFound` if the backup lacks a requested object.
+    /// * `NotCovered`, naming all objects whose state at the restore point is unknown, or a
+    ///   partition that the backup omitted.
+    /// * `Corrupted` if the layers are not consecutive.
     pub(super) async fn read(
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
@@ -178,7 +183,7 @@ impl Selection {
         let mut databases = Vec::new();
         let mut unknown = UnknownObjects::new(&chains);
         for (database, name, into) in choose(restore, &chains)? {
-            // A database may go into several: each has its own view of the layers.
+            // One database may be restored into several, and each needs its own copy of the layers.
             let layers = match chains.get_mut(&database) {
                 Some(chain) => std::mem::take(chain),
                 None => Vec::new(),
@@ -229,7 +234,7 @@ impl Selection {
     }
 }
 
-/// The layers of a database that was selected before, to go elsewhere.
+/// Copies the layers of an already selected database, for another destination.
 fn again(others: &[SelectedDatabase], database: Oid) -> Result<Vec<LayerCatalog>, Fault> {
     let is_it = |selected: &&SelectedDatabase| {
         selected

@@ -13,14 +13,14 @@ use crate::schema::{Archive, Entry, EntryId, Kind};
 /// The objects of a database that a restore does not create.
 #[derive(Debug, Default)]
 pub(super) struct SkippedObjects {
-    /// Entries of the schema's archive.
+    /// The skipped entries of the schema archive.
     pub(super) entries: BTreeSet<EntryId>,
     pub(super) relations: BTreeSet<Oid>,
-    /// What nobody asked to leave out, and why it is not there.
+    /// The objects that are missing although they were not excluded, each with the reason.
     missing: Vec<(String, String)>,
-    /// Patterns that stand for something.
+    /// The patterns that match something.
     used: BTreeSet<String>,
-    /// What is excluded.
+    /// The exclusion patterns.
     pub(super) patterns: ExclusionPatterns,
 }
 
@@ -122,7 +122,7 @@ impl SkippedObjects {
         }
     }
 
-    /// What nobody asked to leave out, and is missing.
+    /// Returns a finding for each object that is missing although it was not excluded.
     pub(super) fn findings(&self) -> impl Iterator<Item = Finding> {
         let missing = self.missing.iter();
         missing.map(|(object, why)| Finding::missing(object, why))
@@ -147,7 +147,8 @@ fn is_excluded(patterns: &ExclusionPatterns, database: &str, entry: &Entry) -> b
     }
 }
 
-/// Whether people miss an object by itself, and not as a part of another that is gone too. Of single tables only what is theirs is missed.
+/// Whether an object is worth reporting itself, and is not just part of another skipped object. In
+/// a table restore, only the objects of the chosen tables are reported.
 fn is_missed(
     by_id: &BTreeMap<EntryId, &Entry>,
     gone: &BTreeSet<EntryId>,
@@ -171,7 +172,8 @@ fn is_missed(
     }
 }
 
-/// Databases that a restore of all does not bring, for the backup was made without them.
+/// Returns a finding for each database that a restore of the whole source lacks because the backup
+/// omitted it.
 pub(super) fn missing_databases(
     restore: &LoggedRestore,
     layer_reader: &dyn LayerReader,
@@ -191,7 +193,7 @@ pub(super) fn missing_databases(
         .collect())
 }
 
-/// Notes which patterns exclude nothing.
+/// Notes the patterns that exclude nothing.
 pub(super) fn note_unused(restore: &LoggedRestore, databases: &[SelectedDatabase]) {
     if restore.job_options.globals == Globals::Only {
         return;

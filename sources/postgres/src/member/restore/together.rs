@@ -1,7 +1,8 @@
-//! Small tables, loaded many in one transaction with one mark.
+//! Loads small tables in groups, each with one transaction and one mark.
 //!
-//! Which tables go together follows from the layers alone: whoever goes on with a restore finds the same groups. A group is known by the object id of its
-//! first table, and the bounds of spans are such numbers (u32 BE).
+//! The groups depend only on the layers, so any worker that resumes a restore computes the same
+//! ones. A group is identified by the OID of its first table, and span bounds are such OIDs (u32
+//! BE).
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -25,20 +26,22 @@ use crate::restore::{
 };
 use crate::session::Session;
 
-/// Tables that are loaded in one transaction.
+/// The maximum number of tables in one transaction.
 const TOGETHER: usize = 64;
 
-/// Bytes of rows that are loaded in one transaction, and of a table that goes with others.
+/// The maximum size of the rows in one transaction, in bytes. `SMALL_BYTES` is the limit for each
+/// table in a group.
 const TOGETHER_BYTES: u64 = 4 << 20;
 const SMALL_BYTES: u64 = 1 << 20;
 
-/// Spans at most, so that no stream has nothing to do for long while the last ones are loaded.
+/// The maximum number of spans. It is high enough that no stream idles for long while the last ones
+/// are loaded.
 const MOST_SPANS: usize = 16;
 
-/// What a table without known bytes is taken for, so that groups have a weight.
+/// The assumed size of a table whose size is unknown, so that every group has a weight.
 const LEAST_WEIGHT: u64 = 1 << 10;
 
-/// Tables that are loaded together, in the order of their object ids.
+/// Tables that are loaded together, sorted by OID.
 pub(super) struct LoadGroup<'a> {
     pub(super) relations: Vec<&'a SelectedRelation>,
     bytes: u64,
@@ -50,12 +53,12 @@ impl LoadGroup<'_> {
         first.map_or(Oid(0), |relation| relation.layout.oid)
     }
 
-    /// The bound before it.
+    /// Returns the span bound before this group.
     fn bound(&self) -> Bytes {
         Bytes::copy_from_slice(&self.first().0.to_be_bytes())
     }
 
-    /// The part that must have been loaded before its tables are whole.
+    /// Returns the name of the part that must be loaded for the group's tables to be complete.
     pub(super) fn part(&self) -> String {
         format!("together/{}", self.first())
     }
@@ -87,8 +90,13 @@ impl SelectedDatabase {
         groups
     }
 
-    /// The bytes of a table that is loaded with others; `None` for one that is loaded by itself: because it is not known to be small, because a crash of the
-    /// server empties it, because an extension makes it and puts rows into it, or not, or because its columns take more than one statement.
+    /// Returns the size of a table that can be loaded in a group. Returns `None` if it must be
+    /// loaded alone, because:
+    ///
+    /// * it is not known to be small;
+    /// * a server crash empties it;
+    /// * an extension creates it, and may add rows; or
+    /// * its columns need more than one statement.
     fn small_bytes(&self, relation: &SelectedRelation) -> Option<u64> {
         let layout = &relation.layout;
         let takes_more = layout.columns.is_empty() || layout.columns.iter().any(|it| it.as_text);
@@ -107,7 +115,8 @@ impl SelectedDatabase {
             Base::Named(..) | Base::Spans(_) | Base::Before => return None,
         };
         for place in &relation.changes {
-            // Of a history the versions count, of which there may be many more.
+            // A history is loaded from its versions, which may be far more numerous than the final
+            // rows.
             match self.history_of(*place) {
                 Some(_) if self.has_changes(relation) => return None,
                 _ => bytes += entry(*place)?.changes?.bytes,
@@ -116,7 +125,8 @@ impl SelectedDatabase {
         (bytes <= SMALL_BYTES).then_some(bytes)
     }
 
-    /// The number that the groups go by in a backup: that of the database in the restore, for a database may go into several. No table has one so low.
+    /// Returns the relation id that stands for the groups. It uses the database's index in the
+    /// restore, because one database may be restored into several. No table has such a low OID.
     fn groups_id(&self) -> Result<RelationId, Fault> {
         Ok(relation_id(
             self.newest()?.catalog.database,
@@ -124,7 +134,8 @@ impl SelectedDatabase {
         ))
     }
 
-    /// Cuts the groups into spans, which stand under the name of the database; nothing without any.
+    /// Splits the groups into spans under the database's name. Returns `None` if there are no
+    /// groups.
     pub(super) fn cut_groups(&self) -> Result<Option<LoggedRelation>, Fault> {
         let groups = self.groups();
         if groups.is_empty() {
@@ -159,7 +170,7 @@ impl SelectedDatabase {
 }
 
 impl Selection {
-    /// The database whose groups a relation stands for, if it does.
+    /// Returns the database whose groups `relation` stands for, if any.
     pub(super) fn of_groups(&self, relation: &Relation) -> Option<&SelectedDatabase> {
         let is_it = |selected: &&SelectedDatabase| selected.groups_id() == Ok(relation.id);
         self.databases.iter().find(is_it)
@@ -174,17 +185,18 @@ struct GroupLoader<'a> {
     destination: Destination,
     session: Session,
     layer_reader: &'a dyn LayerReader,
-    /// Tables that were loaded by themselves, before this restore was gone on with by a version that has groups.
+    /// The tables that were loaded individually, before a release that supports groups resumed this
+    /// restore.
     alone: BTreeSet<Oid>,
 }
 
-/// The table that a part is of; `None` for the part of a group.
+/// Returns the table that a part belongs to, or `None` for a group's part.
 fn table_of(mark: &str) -> Option<Oid> {
     let (table, _) = mark.strip_prefix("part/")?.split_once('/')?;
     table.parse().ok().map(Oid)
 }
 
-/// Tables of a group that follow one another in a shared object.
+/// Consecutive tables of a group in one shared object.
 struct TableRun {
     layer: usize,
     object: String,
@@ -199,7 +211,8 @@ struct GroupTotals {
 }
 
 impl Restorer {
-    /// Loads the groups in a range, each exactly once however often it is called. A check that refuses a row is put off, as for other tables.
+    /// Loads the groups in `range`, each exactly once even across repeated calls. If a check
+    /// constraint rejects a row, checks are deferred as for other tables.
     pub(super) async fn load_groups(
         &self,
         restore: &LoggedRestore,
@@ -307,8 +320,9 @@ impl GroupLoader<'_> {
         })
     }
 
-    /// The rows under the changes of a group's tables, by table: each shared object is read once for all that follow one another in it. It may have
-    /// rows of tables in between that do not count any more: of one that was truncated later, or copied again.
+    /// Reads the base rows of a group's tables. Each shared object is read once for each run of
+    /// consecutive tables. The range may also contain obsolete rows of tables that were later
+    /// truncated or copied again.
     async fn bases(&self, group: &LoadGroup<'_>) -> Result<BTreeMap<Oid, TupleBlock>, Fault> {
         let mut found = BTreeMap::new();
         let mut runs: Vec<TableRun> = Vec::new();
@@ -353,7 +367,7 @@ impl GroupLoader<'_> {
         Ok(found)
     }
 
-    /// The rows of a table as they are at the end of the restore.
+    /// Returns a table's final rows and their sum.
     async fn rows_of(
         &self,
         relation: &SelectedRelation,

@@ -1,7 +1,8 @@
-//! What a backup does not tell of an instant inside a layer with history.
+//! Finds the objects whose state is unknown at a point inside a layer with history.
 //!
-//! The log has the changes of tables with a key, and nothing else. All other objects are known at the layer's beginning and at its end, and in between
-//! only if they provably stood still. What was both made and dropped in the layer leaves no trace: see [`passed`].
+//! The change log only covers tables with a key. Other objects are known at the layer's start and
+//! end, and in between only if they provably did not change. An object that was both created and
+//! dropped within the layer leaves no trace. See [`passed`].
 
 use holdfast_source::LayerReader;
 use holdfast_types::{AsOf, ErrorCode, Fault, Position, Timestamp};
@@ -16,10 +17,10 @@ use crate::member::definition_marks::ObjectKey;
 use crate::restore::Finding;
 use crate::schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
 
-/// Objects that one error names.
+/// The maximum number of objects that one error lists.
 const NAMED: usize = 500;
 
-/// The system catalog of relations.
+/// The OID of `pg_class`.
 const PG_CLASS: Oid = Oid(1259);
 
 const NEW: &str = "new in the layer";
@@ -28,16 +29,16 @@ const DROPPED: &str = "dropped in the layer";
 const DETACHED: &str = "a partition until it was detached or dropped in the layer";
 const MISSING: &str = "missing in the layer before";
 
-/// Objects whose state at the restored instant is not known.
+/// The objects whose state at the restore point is unknown.
 #[derive(Debug, Default)]
 pub(super) struct UnknownObjects {
     objects: Vec<String>,
-    /// The ends of the newest layer and of the one before it.
+    /// The end times of the newest layer and its parent.
     ends: BTreeSet<Timestamp>,
 }
 
 impl UnknownObjects {
-    /// None yet, of databases with these layers.
+    /// Creates an empty list for databases with these layers.
     pub(super) fn new(chains: &BTreeMap<Oid, Vec<LayerCatalog>>) -> Self {
         let end = |back: usize| {
             let layers = chains
@@ -62,7 +63,7 @@ impl UnknownObjects {
         self.objects.push(format!("database {name} ({why})"));
     }
 
-    /// One error for all of them.
+    /// Fails with one error that lists all unknown objects.
     ///
     /// # Errors
     /// `NotCovered` if there are any.
@@ -90,7 +91,7 @@ impl UnknownObjects {
         )))
     }
 
-    /// Looks at all that is restored of a database as of an instant inside its newest layer.
+    /// Checks everything that is restored from a database at a point inside its newest layer.
     pub(super) async fn look_at(
         &mut self,
         selected: &SelectedDatabase,
@@ -145,7 +146,7 @@ impl UnknownObjects {
                 let layout = &entry.layout;
                 let patterns = &without.patterns;
                 let is_excluded = patterns.has_table(name, &layout.schema, &layout.name);
-                // It is named as missing already.
+                // An unread table is already reported as missing.
                 let unread = &newest.catalog.left_out.unread;
                 let is_left_out = is_excluded || unread.contains_key(&layout.display_name());
                 let is_gone = newest.relation(layout.oid).is_none() && !is_left_out;
@@ -175,7 +176,8 @@ impl UnknownObjects {
         Ok(())
     }
 
-    /// Looks at databases that the newest layer has no more, and at roles and tablespaces.
+    /// Checks for databases that the newest layer no longer has, and for changed roles and
+    /// tablespaces.
     pub(super) async fn look_at_source(
         &mut self,
         databases: &[SelectedDatabase],
@@ -212,13 +214,14 @@ impl UnknownObjects {
     }
 }
 
-/// What a restore of a whole database inside a layer leaves out without knowing it. Mostly there is nothing, so only a dry run says it.
+/// Returns a remark that a restore point inside a layer misses objects that were created and
+/// dropped in that layer. There are usually none, so only a dry run shows it.
 pub(super) fn passed(selected: &SelectedDatabase) -> Option<Finding> {
     let is_inside = selected.upto.is_some() && selected.chosen().is_none();
     is_inside.then(|| Finding::remark("what was made and dropped in one layer", "no backup has it"))
 }
 
-/// Roles, memberships and tablespaces that are not the same at two moments.
+/// Lists the roles, memberships and tablespaces that differ between two states.
 fn changed_globals(then: &Globals, now: &Globals) -> Vec<String> {
     fn changed<'a, T: PartialEq + 'a>(
         what: &str,
@@ -250,11 +253,12 @@ fn changed_globals(then: &Globals, now: &Globals) -> Vec<String> {
     all
 }
 
-/// Definitions that may not have been at an instant what they are at the end of a layer.
+/// The definitions that may have differed at the restore point from the layer's end.
 struct DefinitionChanges(Vec<(Option<ObjectKey>, String, &'static str)>);
 
 impl DefinitionChanges {
-    /// Of a whole database, or of what some tables need, but for entries of the newest layer that are not restored.
+    /// Compares two layers, for a whole database or for the dependencies of the `chosen` tables.
+    /// Ignores the newest layer's entries that are not restored.
     async fn between(
         before: &LayerCatalog,
         newest: &LayerCatalog,
@@ -316,14 +320,14 @@ impl DefinitionChanges {
             .collect();
         for key in keys.difference(&passed) {
             let name = names.get(key).cloned();
-            // Settings of the database, what PostgreSQL itself made, subscriptions: pg_dump has no object of that number.
+            // pg_dump has no entry for database settings, built-in objects or subscriptions.
             let name = name.unwrap_or_else(|| key.describe().to_owned());
             changes.push((Some(key.clone()), name, why(key)));
         }
         Ok(Self(changes))
     }
 
-    /// Of layers of older versions, which have only texts.
+    /// Compares the texts of definitions, for layers from older releases that have no marks.
     fn of_texts(then: &BTreeMap<String, String>, now: &BTreeMap<String, String>) -> Self {
         let names: BTreeSet<&String> = then.keys().chain(now.keys()).collect();
         let changed = names.into_iter().filter_map(|name| {
@@ -338,7 +342,7 @@ impl DefinitionChanges {
         Self(changed.collect())
     }
 
-    /// Their names and what became of them, without those that are named already.
+    /// Returns each object's name and change, except for the objects in `named`.
     fn named_without(self, named: &BTreeSet<ObjectKey>) -> Vec<(String, &'static str)> {
         let others = self.0.into_iter();
         let others = others.filter(|(key, ..)| key.as_ref().is_none_or(|key| !named.contains(key)));
@@ -346,10 +350,12 @@ impl DefinitionChanges {
     }
 }
 
-/// The entries that a restore makes: all, or what some tables need. Extensions and schemas are made as the target has them, or are there.
+/// Returns the entries that a restore creates: all, or those that the `chosen` tables need. For
+/// tables, extensions and schemas are excluded, because they either exist or are created as the
+/// target has them.
 fn restored<'a>(archive: &'a Archive, chosen: Option<&BTreeSet<Oid>>) -> Vec<&'a Entry> {
     let needed: Option<BTreeSet<EntryId>> = chosen.map(|chosen| {
-        // Tables that cannot be restored without others are refused by what looks at the target.
+        // The check of the target rejects tables that cannot be restored without others.
         let subset = archive.subset(chosen);
         subset.map(|subset| subset.own(chosen)).unwrap_or_default()
     });
@@ -363,7 +369,7 @@ fn restored<'a>(archive: &'a Archive, chosen: Option<&BTreeSet<Oid>>) -> Vec<&'a
     archive.entries.iter().filter(is_restored).collect()
 }
 
-/// What defines each object, by its name.
+/// Returns the defining text of each object, by name.
 fn texts(archive: &Archive, chosen: Option<&BTreeSet<Oid>>) -> BTreeMap<String, String> {
     let mut texts: BTreeMap<String, String> = BTreeMap::new();
     for entry in restored(archive, chosen) {

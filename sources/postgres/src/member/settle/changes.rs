@@ -1,4 +1,4 @@
-//! The changes of a window: read from the stream, folded, written.
+//! Reads, folds and writes the changes of a window.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_env::Env;
@@ -22,24 +22,25 @@ use crate::member::plan::LogPlan;
 use crate::member::scratch_dirs::ScratchDir;
 use crate::session::Session;
 
-/// Events, and bytes of them, that are handed to the fold at once.
+/// The maximum number of events in one batch for the fold. `BATCH_BYTES` limits their size.
 const BATCH_EVENTS: usize = 8192;
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The most readings of a window. Each decodes from the slot's restart position on, and the server keeps what one gives in temporary files.
+/// The maximum number of reads per window. Each decodes from the slot's restart position, and the
+/// server keeps its result in temporary files.
 const READINGS: u64 = 8;
 
-/// Commits whose times are in one object.
+/// The number of commit times per object.
 const TIMES_PER_OBJECT: usize = 1 << 19;
 
 /// Collects the changes of a window.
 pub(super) struct ChangeCollector {
     folds: Option<Folds>,
-    /// Up to where, exclusive.
+    /// The exclusive end of the changes collected so far.
     upto: Lsn,
     steps: Steps,
     times: Option<Times>,
-    /// The latest time of a commit.
+    /// The latest commit time.
     latest: Timestamp,
 }
 
@@ -48,7 +49,7 @@ struct Folds {
     all: Option<Fold>,
 }
 
-/// Commit times, with history.
+/// The commit times, which are only collected with history.
 #[derive(Default)]
 struct Times {
     pending: BytesMut,
@@ -62,20 +63,20 @@ struct Times {
 pub(super) struct WindowHistory {
     pub(super) history: Option<History>,
     times: Vec<CommitTimes>,
-    /// The latest time of a commit.
+    /// The latest commit time.
     pub(super) latest: Timestamp,
 }
 
-/// The changes of a window, whole.
+/// The changes of a window, with all rows complete.
 pub(super) struct WindowChanges {
     pub(super) folded: NetChanges,
     pub(super) rest: WindowHistory,
-    /// Relations that are read whole, or gone.
+    /// The relations that were dropped or are copied in full.
     pub(super) replaced: BTreeSet<Oid>,
 }
 
 impl ChangeCollector {
-    /// Nothing so far, with files in a scratch directory.
+    /// Creates an empty collector that spills to `scratch`.
     pub(super) async fn new(
         scratch: &ScratchDir,
         memory: usize,
@@ -105,7 +106,7 @@ impl ChangeCollector {
         })
     }
 
-    /// Takes in the window up to a position.
+    /// Collects the changes up to `upto`.
     pub(super) async fn take_to(
         &mut self,
         env: &Env,
@@ -189,7 +190,7 @@ impl ChangeCollector {
     }
 }
 
-/// Ends the folds.
+/// Finishes the folds.
 pub(super) async fn end(
     env: &Env,
     gathered: ChangeCollector,
@@ -254,7 +255,7 @@ impl Times {
 }
 
 impl SettleContext<'_> {
-    /// Decides which relations are read whole, and makes the changes of the others whole.
+    /// Decides which relations to copy in full, and completes the changed rows of the others.
     pub(super) async fn resolve(
         &self,
         log: &LogPlan,
@@ -282,7 +283,7 @@ impl SettleContext<'_> {
             .collect();
         let is_published = view.stamps.publication == Some(log.publication);
         let standing = |oid: &Oid| view.stamps.relations.get(oid).map(|seen| &seen.standing);
-        // A read may have found other columns than planned, which were there only for a while.
+        // A read may have seen temporary columns that differ from the plan.
         let changed: BTreeSet<Oid> = self
             .window
             .planned
@@ -340,7 +341,7 @@ impl SettleContext<'_> {
     }
 }
 
-/// Writes the rows of a window; gives their bytes.
+/// Writes the rows of a window. Returns their size in bytes.
 pub(super) async fn write(
     settling: &SettleContext<'_>,
     changes: WindowChanges,
@@ -355,7 +356,7 @@ pub(super) async fn write(
     let replaced = Arc::new(replaced);
     let part_size = settling.backup.part_size.0;
     let env = &settling.member.env;
-    // The fix-up has left out what is read whole.
+    // The fix-up has already removed the relations that are copied in full.
     let finals = EntryWriter::new(folded.rows(), EntryForm::Final, Arc::clone(&replaced));
     let finals = finals.write(env, part_size, layer_writer).await?;
     let mut bytes = finals.bytes;

@@ -1,4 +1,4 @@
-//! Objects of a catalog that are neither rows nor the schema: globals, sequences, large objects.
+//! Writes a database's globals, sequences and large objects.
 
 use bytes::{BufMut, BytesMut};
 use futures::stream::BoxStream;
@@ -16,10 +16,10 @@ use crate::member::catalog::{DatabaseCatalog, to_json};
 use crate::member::unreadable::of_relation;
 use crate::session::{Purpose, Session};
 
-/// Large objects that are described in one object.
+/// The number of large objects that one description object lists.
 const PAGE: u32 = 10_000;
 
-/// Bytes of chunks that are handed on at once.
+/// The size of one block of chunks, in bytes.
 const BLOCK: usize = 256 << 10;
 
 /// Writes globals and sequences.
@@ -33,7 +33,8 @@ pub(super) async fn globals(
     Ok(())
 }
 
-/// Writes large objects; gives their bytes. One that cannot be read is a problem.
+/// Writes the large objects and returns their size in bytes. An unreadable one is reported as a
+/// problem.
 pub(super) async fn large_objects(
     settling: &SettleContext<'_>,
     held: &HeldSnapshot,
@@ -65,7 +66,7 @@ pub(super) async fn large_objects(
             Ok(written) => written,
             Err(fault) => {
                 of_relation(settling.backup, fault)?;
-                // By the index, each object takes its own pages alone.
+                // Force an index scan, so that each object reads only its own pages.
                 session.execute("SET LOCAL enable_seqscan = off").await?;
                 let failed = unreadable(&session, by_pages, &page).await?;
                 tell_unreadable(settling, &failed)?;
@@ -93,7 +94,7 @@ pub(super) async fn large_objects(
     }
 }
 
-/// The first and the last number of some large objects.
+/// An inclusive range of large object OIDs.
 type Numbers = (Oid, Oid);
 
 async fn chunks_of(
@@ -109,7 +110,8 @@ async fn chunks_of(
     })
 }
 
-/// Writes the large objects of some ranges; gives the names of what was written, and the bytes.
+/// Writes the large objects in `ranges`. Returns the names of the written objects and their size in
+/// bytes.
 async fn write(
     session: &Session,
     by_pages: bool,
@@ -132,7 +134,7 @@ async fn write(
             Err(fault) => Err(fault),
         };
         if let Err(fault) = taken {
-            // Whoever goes on begins another object.
+            // End the object, so that the caller can begin another.
             writer.layer_writer.end_tuples().await?;
             return Err(fault);
         }
@@ -142,7 +144,7 @@ async fn write(
     Ok((names, writer.total))
 }
 
-/// Those that cannot be read, each with why.
+/// Returns the large objects that cannot be read, each with the reason.
 async fn unreadable(
     session: &Session,
     by_pages: bool,
@@ -209,14 +211,14 @@ impl ChunkWriter<'_> {
         Ok(())
     }
 
-    /// Adds a row of `COPY … BINARY`.
+    /// Appends a chunk as a `COPY … BINARY` row.
     fn push(&mut self, chunk: &LargeObjectChunk) {
         self.block.put_i16(3);
         self.block.put_i32(4);
         self.block.put_u32(chunk.oid.0);
         self.block.put_i32(8);
         self.block.put_u64(chunk.offset);
-        // Chunks are of some hundred KiB at most.
+        // A chunk is at most a few hundred KiB.
         self.block
             .put_i32(i32::try_from(chunk.bytes.len()).unwrap_or(i32::MAX));
         self.block.put_slice(&chunk.bytes);

@@ -1,11 +1,14 @@
-//! Small relations that are copied whole under F: many with one statement, and their rows in objects that they share.
+//! Copies small relations in full under the final snapshot. One statement reads many, and they
+//! share objects.
 //!
-//! No relation is asked for by itself. Those of a statement are compared with F while they are locked ([`unmoved`]), so that whatever is done to them
-//! afterwards does no harm. One look at the catalogs, after all were read, tells of what no lock keeps away: other columns before it, and other schemas.
-//! A relation that differs, and all those of a statement that failed, are left to [`super::whole`], which reads each by itself and says what is wrong.
+//! No relation is checked individually. The relations of a statement are compared with the snapshot
+//! while they are locked ([`unmoved`]), so later changes are harmless. After all are read, one
+//! catalog query detects what the locks cannot prevent: earlier column changes and schema changes.
+//! A relation that differs, and all relations of a failed statement, are left to [`super::whole`],
+//! which reads each individually and reports the error.
 //!
-//! An application may truncate a relation several times a second, and its rows are gone from F then. The finish is repeated under a later F, and such
-//! relations are the first thing that is read under it.
+//! An application may truncate a relation several times a second, which removes its rows from the
+//! snapshot. Settling is then repeated under a newer snapshot, and reads such relations first.
 
 use futures::{StreamExt, stream};
 use holdfast_source::LayerWriter;
@@ -24,38 +27,38 @@ use crate::member::stamps;
 use crate::member::together::{ReadGroup, RelationRows, groups, with_expressions};
 use crate::session::Session;
 
-/// Statements that run at once beside the first, as far as nobody else uses the member's streams.
+/// The number of additional concurrent statements, if the member has idle streams.
 const MORE_AT_ONCE: usize = 1;
 
-/// A relation that is to be copied.
+/// A relation to copy.
 #[derive(Debug, Clone)]
 pub(super) struct SmallRelation {
     layout: Arc<Layout>,
-    /// Its bytes on the server's disk, about.
+    /// The approximate size on the server's disk, in bytes.
     bytes: u64,
 }
 
-/// What was copied so far.
+/// The small relations copied so far.
 #[derive(Default)]
 pub(super) struct SmallCopies {
     objects: Vec<String>,
     relations: BTreeMap<Oid, SmallCopy>,
-    /// Those whose columns were not compared with F yet.
+    /// The copies whose columns have not been compared with the final snapshot yet.
     unchecked: BTreeMap<Oid, SmallCopy>,
-    /// Bytes of the rows.
+    /// The total size of the rows, in bytes.
     pub(super) bytes: u64,
 }
 
 struct SmallCopy {
-    /// What it was read as.
+    /// The layout with which the relation was read.
     layout: Arc<Layout>,
-    /// The place of the object; `None` without rows.
+    /// The index of the object, or `None` if there are no rows.
     object: Option<usize>,
     sum: RowSum,
 }
 
 impl SmallCopies {
-    /// The small ones of the relations that are not copied yet, as far as they are wanted.
+    /// Returns the small relations that are not yet copied and pass the filter.
     pub(super) fn left(
         &self,
         settling: &SettleContext<'_>,
@@ -77,7 +80,8 @@ impl SmallCopies {
         left.collect()
     }
 
-    /// Copies relations as the snapshot shows them. They count when they were [checked](Self::check).
+    /// Copies relations under the snapshot. The copies are only valid once they are
+    /// [checked](Self::check).
     pub(super) async fn copy(
         &mut self,
         settling: &SettleContext<'_>,
@@ -146,7 +150,8 @@ impl SmallCopies {
         Ok(())
     }
 
-    /// Compares the relations that were copied with those that F shows, and forgets what may not be the same.
+    /// Compares the copied relations with the final snapshot, and discards the copies that may
+    /// differ.
     pub(super) async fn check(
         &mut self,
         settling: &SettleContext<'_>,
@@ -185,7 +190,7 @@ impl SmallCopies {
         Ok(())
     }
 
-    /// Writes down where the rows are of relations that the catalog has whole.
+    /// Records the location of each copy in the catalog, for relations that it stores in full.
     pub(super) fn enter(self, catalog: &mut DatabaseCatalog) {
         for entry in &mut catalog.relations {
             if let Some(copy) = self.relations.get(&entry.layout.oid)
@@ -206,7 +211,8 @@ impl SmallCopies {
 }
 
 impl SmallCopy {
-    /// Whether it was read as what F shows. Its file may be another one than when it was looked at.
+    /// Whether the copy's layout matches the final snapshot's. The file may differ, because the
+    /// layout may predate the snapshot.
     fn is_of(&self, at_f: &Arc<Layout>) -> bool {
         let file_node = at_f.file_node;
         Arc::ptr_eq(&self.layout, at_f)
@@ -218,10 +224,10 @@ impl SmallCopy {
     }
 }
 
-/// What was read of a group.
+/// The rows read from a group.
 struct GroupRows {
     rows: Vec<RelationRows>,
-    /// Those of its relations whose rows are those of F.
+    /// The relations whose rows match the final snapshot.
     unmoved: BTreeSet<Oid>,
 }
 
@@ -233,7 +239,7 @@ async fn read_group(
     let member = settling.member;
     let read = async {
         let session = member.data(&settling.plan.name).await?;
-        // A transaction each: no relation is locked for longer than its group is read.
+        // Each group has its own transaction, so a relation is only locked while its group is read.
         import(&session, snapshot).await?;
         let rows = group
             .read(&member.env, Some(&member.throttle), &session)
@@ -247,14 +253,15 @@ async fn read_group(
     (group, read)
 }
 
-/// Those of the relations, which the session's transaction has read, that have the name and the
-/// file that its snapshot shows.
+/// Returns the relations that still have the name and file in the session's snapshot. The session's
+/// transaction must have read them.
 ///
-/// The table that was read under a name is locked, so it still has that name and its file. Only
-/// renaming a schema can give the name to another table, and [`SmallCopies::check`] sees that.
-/// Asking `pg_locks` instead would take quadratic time, for pg_dump holds a lock on every table.
+/// The table that was read under a name is locked, so it keeps that name and its file. Only
+/// renaming a schema can give the name to another table, and [`SmallCopies::check`] detects that.
+/// Querying `pg_locks` instead would take quadratic time, because pg_dump holds a lock on every
+/// table.
 async fn unmoved(session: &Session, relations: &[Arc<Layout>]) -> Result<BTreeSet<Oid>, Fault> {
-    // With an empty search path `regclass` is the whole name as it is now.
+    // With an empty search path, `regclass` prints the current qualified name.
     const UNMOVED: &str = "
 SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 WHERE c.oid = ANY ($1) AND c.relfilenode = pg_catalog.pg_relation_filenode(c.oid)

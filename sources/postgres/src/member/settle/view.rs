@@ -1,4 +1,4 @@
-//! What the snapshot F shows of a database, beside rows.
+//! Reads everything except rows from a database's final snapshot.
 
 use bytes::Bytes;
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, TableName, TargetIndex, Timestamp};
@@ -22,9 +22,10 @@ use crate::session::{LOCK_TIMEOUT, Purpose, Session};
 
 /// A database as the final snapshot shows it.
 pub(super) struct DatabaseSnapshot {
-    /// The relations that are covered.
+    /// The covered relations.
     pub(super) relations: Vec<Arc<Layout>>,
-    /// Bytes of the heap of each, and of all its rows: estimates, for they may grow.
+    /// Each relation's heap size and total size, in bytes. They are estimates, because relations
+    /// may grow.
     pub(super) sizes: BTreeMap<Oid, (u64, u64)>,
     pub(super) stamps: DatabaseStamps,
     pub(super) facts: DatabaseFacts,
@@ -32,19 +33,20 @@ pub(super) struct DatabaseSnapshot {
     pub(super) sequences: Vec<SequenceValue>,
     pub(super) matviews: Vec<MaterializedView>,
     pub(super) expressions: Vec<Expression>,
-    /// Each with the table that it is attached to.
+    /// Each partition with its parent table.
     pub(super) partitions: Vec<(Oid, Oid)>,
-    /// What tells whether definitions stand still, where the log is kept. When F was taken is told by others.
+    /// The state that shows whether definitions change, if the backup has a hold. The caller sets
+    /// the snapshot's time.
     pub(super) definitions: Option<DefinitionState>,
-    /// 32 bits of the oldest transaction that may not be in the snapshot.
+    /// The low 32 bits of the oldest transaction id that may not be visible in the snapshot.
     pub(super) oldest_running: u32,
-    /// Bytes of a page.
+    /// The page size in bytes.
     pub(super) page_bytes: u64,
     pub(super) server_version: u32,
 }
 
 impl DatabaseSnapshot {
-    /// Looks.
+    /// Reads the database's metadata under `held`.
     pub(super) async fn take(
         settling: &SettleContext<'_>,
         held: &HeldSnapshot,
@@ -102,14 +104,15 @@ impl DatabaseSnapshot {
             expressions: expressions::capture(&session).await?,
             partitions: catalog::partitions(&session).await?,
             oldest_running: oldest_running(&session).await?,
-            // Last: one that was dropped after F ends the transaction.
+            // Read these last, because a sequence that was dropped after the snapshot aborts the
+            // transaction.
             sequences: sequences.await?,
             relations,
             sizes,
             page_bytes: session.info().page_bytes,
             server_version: session.info().version,
         };
-        // Small tables are read next, and this session has them cached.
+        // Reuse the session, because small tables are read next and it has them cached.
         session.execute("COMMIT").await?;
         member.idle.give_back(session);
         Ok(snapshot)
@@ -123,15 +126,15 @@ async fn oldest_running(session: &Session) -> Result<u32, Fault> {
 }
 
 impl DatabaseSnapshot {
-    /// Bytes of a relation's heap and of values stored out of line.
+    /// Returns the size of a relation's heap and TOAST data, in bytes.
     pub(super) fn total_bytes(&self, layout: &Layout) -> u64 {
         let known = self.sizes.get(&layout.oid);
         known.map_or(0, |(_, total)| *total)
     }
 }
 
-/// The server's clock. Read before F is begun to be taken, which waits for all transactions that are writing by then: what was committed
-/// until that time is seen under F.
+/// Reads the server's clock. Call this before requesting the final snapshot, which waits for all
+/// current writers. Everything committed until the returned time is then visible in it.
 pub(super) async fn clock(session: &Session) -> Result<Timestamp, Fault> {
     const CLOCK: &str =
         "SELECT (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::pg_catalog.int8";
@@ -141,7 +144,7 @@ pub(super) async fn clock(session: &Session) -> Result<Timestamp, Fault> {
     ))
 }
 
-/// The schema under F, as pg_dump writes it.
+/// Dumps the schema under the final snapshot with pg_dump.
 pub(super) async fn schema(
     settling: &SettleContext<'_>,
     held: &HeldSnapshot,
@@ -170,13 +173,14 @@ pub(super) async fn schema(
         if is_last || code != fault.code {
             return Err(Fault { code, ..fault });
         }
-        // In whatever language it was said: what passes does not come twice.
+        // Retry once. A transient error does not repeat, whatever the language of its message.
         is_last = true;
     }
 }
 
-/// Whether an error is about an object that is in the catalogs of the snapshot and nowhere else: it was dropped after F, or the catalogs are
-/// damaged. An index, a function, whatever is not a table: these are said in English by every server.
+/// Whether an error concerns an object that exists only in the snapshot's catalogs. Either it was
+/// dropped after the snapshot, or the catalogs are damaged. This covers indexes, functions and
+/// other non-table objects, whose errors are always in English.
 pub(super) fn misses_object(fault: &Fault) -> bool {
     const DROPPED: [&str; 2] = [
         "cache lookup failed for",
@@ -185,8 +189,9 @@ pub(super) fn misses_object(fault: &Fault) -> bool {
     DROPPED.iter().any(|sign| fault.message.contains(sign))
 }
 
-/// Why pg_dump failed, of which it tells people alone. It stumbles over relations that were dropped after F, and, as everybody, over locks,
-/// cancels, connections that end, and a server or a worker without memory or disk.
+/// Classifies a failure of pg_dump, which only reports errors as text. It fails on relations that
+/// were dropped after the snapshot. It also fails on locks, cancellations, lost connections, and a
+/// server or worker that is out of memory or disk space.
 async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
     const PASSING: [&str; 11] = [
         "out of memory",
@@ -215,8 +220,8 @@ async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
     })
 }
 
-/// Whether a table has another name, or is in a schema of another name, than the session's snapshot shows, so that what is locked by its name is not found. With an
-/// empty search path `regclass` is the whole name as it is now.
+/// Whether a table or its schema was renamed after the session's snapshot, so that locking it by
+/// name fails. With an empty search path, `regclass` prints the current qualified name.
 async fn is_renamed(session: &Session) -> Result<bool, Fault> {
     let rows = session
         .query(

@@ -1,4 +1,5 @@
-//! Relations that are copied whole under F: several parts at once, of one relation or of many.
+//! Copies relations in full under the final snapshot. Several parts, of one relation or of many,
+//! are read at once.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -18,17 +19,17 @@ use crate::member::read::RowWriter;
 use crate::pages::{self, OpenOutcome, PageRange, open_range_within, open_whole};
 use crate::session::Session;
 
-/// Parts that are read at once beside the first, as far as nobody else uses the member's streams: the snapshot is not held for longer because another
-/// job reads.
+/// The number of additional concurrent parts. Only idle streams are used, so another job never
+/// prolongs the snapshot.
 const MORE_STREAMS: usize = 3;
 
 /// A part of a relation.
 struct RelationPart {
-    /// The relation's place in the catalog, and the part's place in the relation.
+    /// The relation's index in the catalog, and the part's index in the relation.
     place: (usize, usize),
     layout: Layout,
     range: Option<PageRange>,
-    /// About how many bytes it has, for people.
+    /// The approximate size in bytes, for progress reports.
     bytes: u64,
 }
 
@@ -60,11 +61,12 @@ struct CopyStream {
 struct CopyPool<'a> {
     settling: &'a SettleContext<'a>,
     idle: Mutex<Vec<CopyStream>>,
-    /// What is imported: the holder of the snapshot may become another.
+    /// The snapshot id to import. It changes if the holder is replaced.
     snapshot: Mutex<String>,
 }
 
-/// Copies all relations of the catalog that are to be whole, and writes down where they are. Gives their bytes.
+/// Copies all relations that the catalog stores in full, and records their objects in it. Returns
+/// the bytes copied.
 pub(super) async fn copy_all(
     settling: &SettleContext<'_>,
     view: &DatabaseSnapshot,
@@ -118,7 +120,8 @@ pub(super) async fn copy_all(
     Ok(bytes)
 }
 
-/// Cuts all that is to be copied. Of a relation that could not be read before, the part in which that was comes first.
+/// Splits the relations to copy into parts. If reading a relation failed before, the part that
+/// failed comes first.
 fn pieces(
     catalog: &DatabaseCatalog,
     view: &DatabaseSnapshot,
@@ -126,13 +129,13 @@ fn pieces(
 ) -> Vec<RelationPart> {
     let mut pieces = Vec::new();
     for (number, entry) in catalog.relations.iter().enumerate() {
-        // What has a sum was copied together with others.
+        // A relation with a sum was already copied as a small relation.
         if !matches!(entry.content, Content::Whole { .. }) || entry.sum.is_some() {
             continue;
         }
         let layout = &entry.layout;
         let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
-        // Ranges are of the built-in heap's pages, and a condition of its own tells which rows are the user's.
+        // Page ranges need the built-in heap, and cannot be combined with a table's own row filter.
         let has_pages = layout.handling != Handling::Whole(WholeReason::AccessMethod);
         let ranges = match has_pages && layout.filter.is_none() {
             true => pages::plan(heap, total, view.page_bytes),
@@ -155,7 +158,7 @@ fn pieces(
 }
 
 impl CopyPool<'_> {
-    /// Copies a part; nothing of a relation that cannot be read.
+    /// Copies a part. The result is empty if the relation cannot be read.
     async fn copy(&self, piece: RelationPart) -> Result<((usize, usize), CopiedPart), Fault> {
         let settling = self.settling;
         if settling.unread().contains_key(&piece.layout.oid) {
@@ -174,7 +177,7 @@ impl CopyPool<'_> {
         };
         let (steps, name) = (&settling.backup.steps, piece.name());
         steps.started(&name);
-        // A transaction each: no relation is locked for longer than it is read.
+        // Each part has its own transaction, so a relation is only locked while it is read.
         let snapshot = lock(&self.snapshot).clone();
         import(&session, &snapshot).await?;
         let copied = match self

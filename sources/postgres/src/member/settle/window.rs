@@ -1,4 +1,5 @@
-//! What is known of a database's relations when its settling begins: from the plan, or from the parent layer.
+//! The known state of a database's relations when settling begins, from the plan or the parent
+//! layer.
 
 use holdfast_source::LoggedBackup;
 use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
@@ -16,18 +17,19 @@ pub(super) struct PlannedRelation {
     pub(super) standing: RelationStamp,
 }
 
-/// What is known of the relations before they are looked at.
+/// The state of the relations at the start of the window.
 #[derive(Default)]
 pub(super) struct Window {
-    /// Relations whose changes make the layer exact.
+    /// The relations whose changes make the layer exact.
     pub(super) planned: BTreeMap<Oid, PlannedRelation>,
-    /// All that the layer before has, or the plan.
+    /// All relations in the parent layer or the plan.
     pub(super) known: BTreeSet<Oid>,
-    /// Those of them that are covered by number. Partitions that came with their table are not: they go when they are detached.
+    /// The known relations that are covered by OID. Partitions that are only included through their
+    /// parent are not, because they leave when they are detached.
     pub(super) by_number: BTreeSet<Oid>,
-    /// Whether one of them was not published though it could be.
+    /// Whether a known relation was publishable but not published.
     pub(super) has_unpublished: bool,
-    /// Near which page the parent layer could not read a relation.
+    /// The approximate page at which the parent layer failed to read each relation.
     pub(super) bad_pages: BTreeMap<Oid, u32>,
 }
 
@@ -58,7 +60,7 @@ impl Window {
         window.known.extend(&plan.covered);
         window.by_number.extend(&plan.covered);
         for relation in planned {
-            // One without a definition only tells that its name is there.
+            // A relation without a definition only marks that its name exists.
             let is_told = relation.definition.is_empty();
             if split_relation_id(relation.id).0 == plan.database && !is_told {
                 let plan = relation_plan(relation)?;

@@ -1,4 +1,5 @@
-//! What cannot be read at the end for a reason of its own, be it all of the database: the layer is made without it, and has the rest.
+//! Omits a relation, or a whole database, that cannot be read while settling for a reason specific
+//! to it. The layer contains everything else.
 
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
 use holdfast_types::{
@@ -18,10 +19,11 @@ use crate::member::plan::DatabasePlan;
 use crate::member::unreadable::{UnreadRelation, of_relation, server_session};
 use crate::schema::try_connection;
 
-/// Ends the settling of a database that gave an error. Its slot stays, for this layer may never be; the next one begins anew with the database, or drops it.
+/// Ends the settling of a failed database. Its slot stays, because this layer may never be
+/// committed. The next layer starts the database afresh, or drops the slot.
 ///
 /// # Errors
-/// The same error, if it is not the database's own; what the server says.
+/// `fault`, if it is not specific to the database, or a server error.
 pub(super) async fn leave_out(
     member: &PostgresMember,
     backup: &LoggedBackup,
@@ -29,7 +31,7 @@ pub(super) async fn leave_out(
     fault: Fault,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
-    // What is wrong with the server, or with this worker, concerns every database.
+    // A problem with the server or this worker affects every database.
     let session = server_session(member, fault.clone()).await?;
     let dsn = member.dsn.with_database(&session.info().database);
     let tool = member.dump_tool(session.info().major()).await?;
@@ -50,7 +52,7 @@ pub(super) async fn leave_out(
     let name = plan.name.escape_debug();
     let what = format!("database {name} is not in the backup: {why}");
     let mut missing = MissingObjects::default();
-    // Nobody misses what was dropped, unless it is asked for by name.
+    // A dropped database is only a problem if it was requested by name.
     if is_there || backup.target != Target::Source {
         let earlier = format!(
             "bring it back from an earlier backup with `holdfast restore --database {name} --as-of TIME`"
@@ -79,12 +81,12 @@ pub(super) async fn leave_out(
 }
 
 impl SettleContext<'_> {
-    /// Relations that cannot be read under the present snapshot.
+    /// Returns the relations that cannot be read under the current snapshot.
     pub(super) fn unread(&self) -> MutexGuard<'_, BTreeMap<Oid, UnreadRelation>> {
         self.unread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Goes on without a relation that gave an error, unless it passes or is none of the relation's.
+    /// Omits a relation that failed, unless the error is transient or not specific to the relation.
     pub(super) fn leave_out(
         &self,
         layout: &Layout,
@@ -100,7 +102,7 @@ impl SettleContext<'_> {
         Ok(())
     }
 
-    /// Takes what could not be read out of a catalog that has all else, and tells of it.
+    /// Removes the unreadable relations from an otherwise complete catalog, and reports them.
     pub(super) async fn leave_out_unread(
         &self,
         held: &HeldSnapshot,
@@ -116,7 +118,7 @@ impl SettleContext<'_> {
         let (session, name) = (&self.session, &self.plan.name);
         gaps.add(session, self.backup, name, unread).await?;
         gaps.tell(&self.backup.notes, name)?;
-        // The schema has nothing that cannot be filled.
+        // Dump the schema again, without the tables that have no data.
         let major = session.info().major();
         let schema = view::schema(self, held, major, gaps).await?;
         catalog.schema = layer_writer.catalog(schema).await?;

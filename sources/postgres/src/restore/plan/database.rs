@@ -1,4 +1,4 @@
-//! What becomes of a database and of all that is in it.
+//! Plans the outcome for a database and all its objects.
 
 use super::objects::{doubt, finding};
 use super::target::TargetFacts;
@@ -10,7 +10,7 @@ use crate::schema::{Archive, Entry, EntryId, PlanOptions};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
-/// The longest name that PostgreSQL keeps whole, in bytes.
+/// The maximum length of a name that PostgreSQL does not truncate, in bytes.
 const LONGEST_NAME: usize = 63;
 
 /// A database that is restored onto a server.
@@ -18,22 +18,22 @@ const LONGEST_NAME: usize = 63;
 pub struct RestoredDatabase<'a> {
     /// The database that was backed up.
     pub facts: &'a DatabaseFacts,
-    /// What is made of its schema.
+    /// The schema objects to create.
     pub archive: &'a Archive,
-    /// The name that it gets.
+    /// The database's name on the target.
     pub name: &'a str,
-    /// How its schema is made.
+    /// The options for creating the schema.
     pub options: &'a PlanOptions,
-    /// What the server has to offer.
+    /// The target server's capabilities.
     pub target: &'a TargetFacts,
 }
 
 impl RestoredDatabase<'_> {
-    /// What becomes of a new database, and of every object in it. What only the server can tell is tried there, without a trace. `place` says what is
-    /// special about the place that the database gets.
+    /// Returns the findings for a new database and each object in it. Checks that need the server
+    /// are tried there and rolled back. `place` describes anything special about the destination.
     ///
     /// # Errors
-    /// What the server says, other than that it refuses something.
+    /// Any server error other than a rejection.
     pub async fn findings(
         &self,
         server: &Target,
@@ -45,12 +45,12 @@ impl RestoredDatabase<'_> {
         Ok(findings)
     }
 
-    /// The database as findings name it.
+    /// Returns the database's name as it appears in findings.
     fn object(&self) -> String {
         format!("database {}", self.name.escape_debug())
     }
 
-    /// The server may be too old for the database.
+    /// Returns a blocking finding if the server is older than the backup's.
     pub(super) fn of_version(&self) -> Option<Finding> {
         let (now, was) = (self.target.major, self.facts.server_major);
         let why = format!("the server is PostgreSQL {now}, the backup is of {was}");
@@ -68,7 +68,8 @@ impl RestoredDatabase<'_> {
             let why = format!("its name has not 1 to {LONGEST_NAME} bytes");
             block(why, "choose another name");
         }
-        // A role that may not create databases restores into one that exists, which has its locale already.
+        // A role that may not create databases restores into an existing one, which already has a
+        // locale.
         if self.target.may_create_databases
             && let Some((why, help)) = self.locale_objection()
         {
@@ -111,7 +112,8 @@ impl RestoredDatabase<'_> {
         })
     }
 
-    /// What becomes of every object of the schema. Nothing is restored without those that are `vital`.
+    /// Returns the findings for every schema object. The restore is blocked if a `vital` object
+    /// cannot be created.
     pub(super) async fn of_objects(
         &self,
         server: &Target,

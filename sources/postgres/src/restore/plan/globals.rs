@@ -1,4 +1,4 @@
-//! What becomes of roles, memberships and tablespaces.
+//! Plans the outcome for roles, memberships and tablespaces.
 
 use super::Finding;
 use super::target::TargetFacts;
@@ -14,14 +14,15 @@ const CONTEXT: &str = "cannot make roles";
 
 const THERE: &str = "there is one of that name, which stays as it is";
 
-/// What to do about a role that cannot be made.
+/// The hint for a role that cannot be created.
 const MAKE_FIRST: &str = "make the role first, or restore as a superuser, or restore databases by name: roles come with a whole source only";
 
-/// Plans what makes the roles, memberships and tablespaces that a server does not have. The first two are made in a transaction that is rolled back:
-/// it tells what the server refuses, and which roles there will be, which `target` then has.
+/// Plans the statements that create the roles, memberships and tablespaces that a server lacks.
+/// Roles and memberships are tried in a transaction that is rolled back. This reveals what the
+/// server rejects, and which roles will exist. `target` is updated with those roles.
 ///
 /// # Errors
-/// What the server says, other than that it refuses something.
+/// Any server error other than a rejection.
 pub(crate) async fn plan_globals(
     session: &Session,
     globals: &Globals,
@@ -32,7 +33,7 @@ pub(crate) async fn plan_globals(
     let (spaces, roles): (Vec<_>, Vec<_>) = statements(globals)
         .into_iter()
         .partition(|statement| statement.name.starts_with("tablespace "));
-    // What the server refuses is in its log, and no hash of a password is to be there.
+    // The server logs rejected statements, and password hashes must not appear in its log.
     let tried = statements(&without_passwords(globals));
     let known = target.roles.clone();
     let (mut made, mut missing, mut refused) = (Vec::new(), Vec::new(), BTreeMap::new());
@@ -51,7 +52,7 @@ pub(crate) async fn plan_globals(
                 Some(fault) if tried.sql.starts_with("CREATE ROLE ") => {
                     refused.insert(name.clone(), reason(CONTEXT, &fault));
                 }
-                // It is about a role that was refused.
+                // The statement refers to a role that was rejected.
                 Some(fault) if !refused.is_empty() && fault.code == ErrorCode::NotFound => {}
                 Some(fault) => {
                     let object = match name.starts_with("role ") {
@@ -71,7 +72,7 @@ pub(crate) async fn plan_globals(
         let object = format!("role {}", role.name.escape_debug());
         let is_without_password = role.login && !globals.passwords;
         let refusal = refused.remove(&object);
-        // A worker that began the restore and died may just have made it.
+        // A worker that began this restore and died may have just created the role.
         let is_new = refusal.is_some() && target.roles.contains(&role.name);
         findings.push(match refusal {
             _ if is_new || known.contains(&role.name) => Finding::remark(object, THERE),
@@ -88,7 +89,7 @@ pub(crate) async fn plan_globals(
         let object = format!("tablespace {}", tablespace.name.escape_debug());
         findings.push(match there.contains(&tablespace.name) {
             true => Finding::remark(object, THERE),
-            // Whether it can be made is known, and noted, when it is tried.
+            // Whether the tablespace can be created is only known, and noted, when it is tried.
             false => Finding::remark(
                 object,
                 format!(
@@ -104,7 +105,7 @@ pub(crate) async fn plan_globals(
     Ok((made, findings))
 }
 
-/// The same roles and memberships, without the hashes of passwords.
+/// Returns a copy of the roles and memberships, without password hashes.
 fn without_passwords(globals: &Globals) -> Globals {
     let mut globals = globals.clone();
     globals.tablespaces.clear();

@@ -1,12 +1,13 @@
-//! What names a role that does not exist, where that is to be no error.
+//! Handles objects that refer to a missing role, when the options allow that.
 
 use super::objects::{Token, Tokens};
 use super::{Finding, listed};
 use crate::schema::{Archive, Entry, EntryId};
 use std::collections::BTreeSet;
 
-/// Lets objects of roles that do not exist belong to the role that restores. Policies are for the roles that exist; one that is for none of
-/// them is left out, like the user mapping of such a role: it would have nobody to be for, and must never be for everybody. Gives what differs.
+/// Assigns the objects of missing roles to the restoring role, and limits policies to the roles
+/// that exist. A policy with no remaining role is left out, because it must never apply to
+/// everyone. So is a missing role's user mapping. Returns the differences.
 pub fn spare_missing_roles(
     archive: &mut Archive,
     owners: bool,
@@ -47,11 +48,11 @@ pub fn spare_missing_roles(
 
 struct Cut {
     missing: Vec<String>,
-    /// What is left; `None` if it is for nobody.
+    /// The remaining definition, or `None` if no role remains.
     definition: Option<String>,
 }
 
-/// A policy or user mapping without the roles that do not exist; `None` if there are none of them in it.
+/// Removes the missing roles from a policy or user mapping. Returns `None` if it names none.
 fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> {
     let (before, stop): (&str, &[&str]) = match entry.label.as_str() {
         "POLICY" => ("TO", &["USING", "WITH"]),
@@ -80,7 +81,7 @@ fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> 
                     false => missing.push(name),
                 }
             }
-            // A word in the list is everybody.
+            // An unquoted word in the list means all roles.
             Some(Token::Word(word)) if !stop.contains(&word) => return None,
             Some(Token::Sign(',')) => {}
             _ => break,

@@ -1,4 +1,4 @@
-//! What becomes of one object of a schema.
+//! Plans the outcome for one schema object.
 
 use super::database::RestoredDatabase;
 use super::target::TargetFacts;
@@ -8,10 +8,11 @@ use crate::schema::{Entry, Kind, is_kept, mend};
 
 const AS_SUPERUSER: &str = "restore as a superuser";
 
-/// What to do about an owner that the role that restores cannot become.
+/// The hint for an owner that the restoring role cannot become.
 const BE_MEMBER: &str = "grant it that role (make the role first if it comes with the restore), or restore without owners (owners = false)";
 
-/// What becomes of an entry; `None` for what is no object of its own, or not asked for. Nothing is restored without what `is_vital`.
+/// Returns the finding for an entry, or `None` if it is not a separate object or was not requested.
+/// With `is_vital`, a failure blocks the restore.
 pub(super) fn finding(
     database: &RestoredDatabase<'_>,
     entry: &Entry,
@@ -37,7 +38,7 @@ pub(super) fn finding(
     }))
 }
 
-/// Why a server may refuse an object, and what helps.
+/// Returns the reason that the server may reject an object, and the remedy.
 pub(super) fn doubt(entry: &Entry, target: &TargetFacts) -> Option<(String, &'static str)> {
     let by_role = |what: &str| {
         let why = format!("only a superuser may make {what}");
@@ -81,7 +82,7 @@ fn refusal(
     answers: &TrialErrors,
 ) -> Option<Finding> {
     let (why, help) = doubt(entry, database.target)?;
-    // Some services let their administrator make extensions all the same.
+    // Some managed services let their administrator create extensions anyway.
     let may_pass =
         entry.kind() == Kind::Extension && database.target.extensions.contains_key(&entry.name);
     let object = entry.display_name();
@@ -100,7 +101,7 @@ fn refusal(
     })
 }
 
-/// Another version of an extension.
+/// Reports an extension whose version differs on the target.
 fn version(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Finding> {
     if entry.kind() != Kind::Extension {
         return None;
@@ -132,7 +133,7 @@ fn roles(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Finding> {
     blocks(why, MISSING_ROLE)
 }
 
-/// Roles that a definition names: who is granted something, whom a policy or a user mapping is for.
+/// Returns the roles that a definition names: grantees, and the roles of a policy or user mapping.
 fn mentioned_roles(entry: &Entry) -> Vec<String> {
     let (before, stop): (&[&str], &[&str]) = match (entry.kind(), entry.label.as_str()) {
         (Kind::Rights, _) => return roles_of_rights(&entry.definition),
@@ -143,12 +144,12 @@ fn mentioned_roles(entry: &Entry) -> Vec<String> {
     names_after(&entry.definition, before, stop)
 }
 
-/// Roles that statements about rights name.
+/// Returns the roles that privilege statements name.
 pub(super) fn roles_of_rights(statements: &str) -> Vec<String> {
     names_after(statements, &["TO", "FROM", "ROLE", "AUTHORIZATION"], &[])
 }
 
-/// Quoted names after one of some words, and before one of others.
+/// Returns the quoted names that follow a word in `before`, up to the first word in `stop`.
 pub(super) fn names_after(text: &str, before: &[&str], stop: &[&str]) -> Vec<String> {
     let mut roles = Vec::new();
     let mut names_follow = false;
@@ -156,11 +157,11 @@ pub(super) fn names_after(text: &str, before: &[&str], stop: &[&str]) -> Vec<Str
         match token {
             Token::Word(word) if stop.contains(&word) => break,
             Token::Word(word) => names_follow = before.contains(&word),
-            // Everybody, quoted or not: no role has that name.
+            // This means all roles, quoted or not, because no role can have this name.
             Token::Name(name) if names_follow && name == "public" => {}
             Token::Name(name) if names_follow => roles.push(name),
             Token::Name(_) => {}
-            // A list of roles goes on after a comma.
+            // A comma continues a list of roles.
             Token::Sign(',') => {}
             Token::Sign(_) => names_follow = false,
         }
@@ -176,7 +177,7 @@ pub(super) enum Token<'a> {
     Sign(char),
 }
 
-/// Words, quoted names and signs of a statement; texts in single quotes are one sign.
+/// Splits a statement into words, quoted names and signs. A string literal counts as one sign.
 pub(super) struct Tokens<'a>(pub(super) &'a str);
 
 impl<'a> Iterator for Tokens<'a> {
@@ -211,7 +212,7 @@ impl<'a> Iterator for Tokens<'a> {
     }
 }
 
-/// A quoted text without its quotes, and what follows it.
+/// Splits off a quoted string. Returns its unquoted content and the rest of the text.
 fn quoted(text: &str, quote: char) -> (String, &str) {
     let mut content = String::new();
     let mut letters = text.char_indices().skip(1).peekable();
@@ -258,7 +259,7 @@ fn access_method(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Findi
     if database.target.access_methods.contains(method) {
         return None;
     }
-    // One that an extension or the schema itself brings is not there yet.
+    // An access method that an extension or the schema itself creates does not exist yet.
     let mut others = database.archive.entries.iter();
     let is_brought = others.any(|it| it.kind() == Kind::Extension || it.label == "ACCESS METHOD");
     (!is_brought).then(|| {

@@ -1,11 +1,11 @@
-//! Rights, as far as there are roles for them.
+//! Adapts privileges to the target's roles and version.
 
 use super::objects::{names_after, roles_of_rights};
 use crate::schema::{Archive, Kind};
 use std::collections::BTreeSet;
 
-/// Leaves in an archive the rights of roles that there are, and of everybody; none with `grants` off. Gives the roles for which something
-/// was left out because they do not exist.
+/// Keeps only the archive's privileges for existing roles and for `PUBLIC`, or none if `grants` is
+/// off. Returns the missing roles whose privileges were removed.
 pub fn limit_rights(
     archive: &mut Archive,
     grants: bool,
@@ -29,8 +29,9 @@ pub fn limit_rights(
     missing
 }
 
-/// The statements that name only roles which exist, and the names of the others. What one role granted in place of another is between
-/// `SET` and `RESET SESSION AUTHORIZATION`: that goes as a whole.
+/// Returns the statements that name only existing roles, and the names of the missing roles. Grants
+/// made as another role lie between `SET` and `RESET SESSION AUTHORIZATION`, and are removed
+/// together if that role is missing.
 fn of_known_roles(definition: &str, exists: impl Fn(&str) -> bool) -> (String, BTreeSet<String>) {
     let mut kept = String::new();
     let mut missing = BTreeSet::new();
@@ -53,14 +54,15 @@ fn of_known_roles(definition: &str, exists: impl Fn(&str) -> bool) -> (String, B
     (kept, missing)
 }
 
-/// The version since which a right on a table is one more: `MAINTAIN`.
+/// The first major version with the table privilege `MAINTAIN`.
 const MAINTAIN_SINCE: u32 = 17;
 
-/// All rights on a table before that.
+/// All table privileges before that version.
 const RIGHTS_ON_TABLES: &str = "SELECT,INSERT,UPDATE,DELETE,TRUNCATE,REFERENCES,TRIGGER";
 
-/// Keeps rights what they were where `ALL` means more than it did: of an archive from one major version for another. Before `MAINTAIN` was a right, only the
-/// owner could do what it allows, whatever his other rights were.
+/// Preserves privileges when restoring to a major version in which `ALL` includes more. Before
+/// `MAINTAIN` existed, only the owner could perform its operations, regardless of the owner's other
+/// privileges.
 pub fn keep_rights(archive: &mut Archive, from: u32, to: u32) {
     if from >= MAINTAIN_SINCE || to < MAINTAIN_SINCE {
         return;
@@ -74,7 +76,8 @@ pub fn keep_rights(archive: &mut Archive, from: u32, to: u32) {
     }
 }
 
-/// A statement that gives or takes all rights on tables, as it was meant before `MAINTAIN`.
+/// Rewrites a statement that grants or revokes all table privileges, so that it keeps its meaning
+/// from before `MAINTAIN`.
 fn as_before(statement: &str, owner: Option<&str>) -> String {
     let grantees = names_after(statement, &["TO", "FROM"], &[]);
     let is_owners = owner.is_some_and(|owner| grantees == [owner]);
@@ -96,12 +99,12 @@ fn as_before(statement: &str, owner: Option<&str>) -> String {
     statement.to_owned()
 }
 
-/// Statements with their semicolons, and what follows the last one.
+/// Splits SQL into statements with their semicolons, plus any text after the last one.
 pub(in crate::restore) fn statements(definition: &str) -> Vec<&str> {
     let mut open = None;
     definition
         .split_inclusive(|letter: char| match open {
-            // A doubled quote ends the text and begins it again.
+            // A doubled quote closes the string and reopens it.
             Some(quote) => {
                 if letter == quote {
                     open = None;

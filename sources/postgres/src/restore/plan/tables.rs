@@ -1,4 +1,5 @@
-//! What becomes of tables that go into a database which exists, and of what they need there.
+//! Plans the outcome for tables that are restored into an existing database, and for their
+//! dependencies.
 
 use super::database::RestoredDatabase;
 use super::{Finding, TargetFacts, overrule};
@@ -13,23 +14,25 @@ use crate::text_row::ask;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of what comes along only if it is not there.
+/// The remark for a dependency that already exists, and so is not created.
 const THERE: &str = "the one that is there is used";
 
 const CONTEXT: &str = "cannot look at the database that the tables go to";
 
-/// What becomes of tables that go into a database which exists.
+/// The plan for restoring tables into an existing database.
 #[derive(Debug, Clone)]
 pub struct TablePlan {
-    /// What becomes of each object.
+    /// The outcome for each object.
     pub findings: Vec<Finding>,
-    /// The tables with what they need, without what is left out.
+    /// The tables and their dependencies, without the skipped objects.
     pub(in crate::restore) archive: Archive,
-    /// Sequences that neither are restored nor exist, each with its schema: defaults that use them are left out.
+    /// The schema and name of each sequence that neither exists nor is restored. Defaults that use
+    /// them are left out.
     pub(in crate::restore) missing_sequences: BTreeSet<(String, String)>,
 }
 
-/// How the server finds an object that tables may need, and the reference to it; `None` for other kinds.
+/// Returns the server's lookup function for a possible dependency of tables, and its argument.
+/// Returns `None` for other kinds of objects.
 fn reference(entry: &Entry) -> Option<(&'static str, String)> {
     let schema = entry.schema.as_deref()?;
     let finder = match (entry.kind(), entry.label.as_str()) {
@@ -38,7 +41,8 @@ fn reference(entry: &Entry) -> Option<(&'static str, String)> {
         _ if is_relation(entry) => "to_regclass",
         (_, "COLLATION") => "to_regcollation",
         (Kind::Function, _) => {
-            // The entry's name ends with the types of the arguments, where the statement that drops it has their names too.
+            // The entry's name ends with the argument types only, whereas its drop statement also
+            // has the argument names.
             let mut ends = entry.name.match_indices('(');
             let (name, types) = ends.find_map(|(end, _)| {
                 let (name, types) = entry.name.split_at_checked(end)?;
@@ -61,7 +65,8 @@ fn is_relation(entry: &Entry) -> bool {
     )
 }
 
-/// What some tables of an archive need, and what the database that they go to has of that.
+/// The dependencies of some tables in an archive, and which of them exist in the destination
+/// database.
 struct Dependencies<'a> {
     restore: &'a TableRestore,
     archive: &'a Archive,
@@ -69,19 +74,22 @@ struct Dependencies<'a> {
     chosen: &'a BTreeSet<Oid>,
     /// Sequences that belong to other tables, each with its table.
     foreign_owners: BTreeMap<EntryId, &'a Entry>,
-    /// What belongs to the tables, and what that needs.
+    /// The tables' own objects, and their dependencies.
     own: Vec<&'a Entry>,
-    /// Types, functions, collations and sequences among these, which are made if they are not there. Sequences of the tables' own columns always are.
+    /// The types, functions, collations and sequences in `own`, which are created if they do not
+    /// exist. Sequences of the tables' own columns are always created.
     needed: Vec<&'a Entry>,
-    /// What is there already.
+    /// The entries that already exist.
     there: BTreeSet<EntryId>,
 }
 
 impl TableRestore {
-    /// Plans the restore of the tables: looks for all that they need in the archive and in the database that they go to. Nothing is changed.
+    /// Plans the restore of the tables. Looks for their dependencies in the archive and in the
+    /// destination database. Changes nothing.
     ///
     /// # Errors
-    /// What [`Archive::subset`] gives; what the server says, other than that something is not possible.
+    /// Any error from [`Archive::subset`], or any server error except those that mean that
+    /// something cannot be restored.
     pub async fn plan(&self, archive: &Archive, target: &TargetFacts) -> Result<TablePlan, Fault> {
         let chosen: BTreeSet<Oid> = self.tables.iter().map(|table| table.oid).collect();
         let mut plan = TablePlan {
@@ -115,16 +123,18 @@ impl TableRestore {
         };
         found.extend(self.taken_names(&session).await?);
         plan.archive.remove(&left_out);
-        // Tables that were only there for a foreign key are not needed any more.
+        // Tables that were only included for a removed foreign key are no longer needed.
         plan.archive = plan.archive.subset(&chosen)?;
         found.extend(self.extensions(&session, &plan.archive).await?);
-        // Other tables are made too, for a moment and without rows, and with them the extensions that they need.
+        // Other tables are also created temporarily, without rows, and so are the extensions that
+        // they need.
         let mut own = plan.archive.clone();
         let ids = own.own(&chosen);
         let schemas = names(&session, "SELECT nspname FROM pg_catalog.pg_namespace").await?;
         own.entries.retain(|entry| match entry.kind() {
             Kind::Extension => true,
-            // Only a superuser gives it to its owner where the definitions are made ready.
+            // When the definitions are prepared, only a superuser assigns an existing schema to its
+            // owner.
             Kind::Schema if schemas.contains(&entry.name) => {
                 target.is_superuser && ids.contains(&entry.id)
             }
@@ -138,7 +148,7 @@ impl TableRestore {
             target,
         };
         plan.findings.extend(database.of_version());
-        // Their definitions are made ready all together: one that the server refuses stops the others.
+        // All definitions are prepared together, so if the server rejects one, they all fail.
         let vital: BTreeSet<EntryId> = own.entries.iter().map(|entry| entry.id).collect();
         let objects = database.of_objects(&self.work_db.target, &vital);
         plan.findings.extend(objects.await?);
@@ -146,7 +156,8 @@ impl TableRestore {
         Ok(plan)
     }
 
-    /// Rights that the role lacks: to make the tables ready in a database of their own, and to move them into the schemas where they belong.
+    /// Reports the privileges that the role lacks to prepare the tables in a scratch database, and
+    /// to move them into their final schemas.
     async fn rights(
         &self,
         session: &Session,
@@ -188,8 +199,9 @@ impl TableRestore {
         Ok(findings)
     }
 
-    /// Locks that the server may have no room for: all tables get their places in one transaction, at the end. How much room there is beyond what the
-    /// settings promise, and what others take of it, only the server can say.
+    /// Warns if the server may be unable to lock all tables, which are moved in one final
+    /// transaction. Only the server knows its capacity beyond the guaranteed one, and how much
+    /// other sessions use.
     async fn locks(&self, session: &Session) -> Result<Option<Finding>, Fault> {
         let room = LockCapacity::read(session).await?;
         let count = i64::try_from(self.tables.len()).unwrap_or(i64::MAX);
@@ -205,7 +217,7 @@ impl TableRestore {
         Ok(Some(Finding::changed(object, how)))
     }
 
-    /// Names that something in the database has already.
+    /// Reports new table names that are already taken in the database.
     async fn taken_names(&self, session: &Session) -> Result<Vec<Finding>, Fault> {
         let mut taken: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
         let mut findings = Vec::new();
@@ -226,7 +238,7 @@ impl TableRestore {
         Ok(findings)
     }
 
-    /// An extension is no part of a table: the database must have it.
+    /// Checks that the database has the required extensions, which are not restored with a table.
     async fn extensions(
         &self,
         session: &Session,
@@ -278,7 +290,8 @@ impl<'a> Dependencies<'a> {
         Ok(found)
     }
 
-    /// Relations that a foreign key, policy or rule names, and that are not restored.
+    /// Returns the relations that a foreign key, policy or rule refers to, and that are not
+    /// restored.
     fn others(&self, entry: &Entry) -> Vec<&'a Entry> {
         let names_others =
             entry.kind() == Kind::ForeignKey || ["POLICY", "RULE"].contains(&entry.label.as_str());
@@ -289,7 +302,7 @@ impl<'a> Dependencies<'a> {
             .collect()
     }
 
-    /// Whether it is a sequence of a restored table's column.
+    /// Whether `entry` is a sequence of a restored table's column.
     fn is_of_column(&self, entry: &Entry) -> bool {
         let is_chosen = |need: &EntryId| {
             let table = self.by_id.get(need);
@@ -301,7 +314,8 @@ impl<'a> Dependencies<'a> {
         entry.kind() == Kind::Sequence && entry.needs.iter().any(is_chosen)
     }
 
-    /// Foreign keys, policies and rules that name relations which neither are restored nor exist; and those of them that are left out.
+    /// Reports the foreign keys, policies and rules that refer to relations that neither exist nor
+    /// are restored. Also returns the entries to leave out.
     fn lost_references(&self) -> (Vec<Finding>, BTreeSet<EntryId>) {
         let (mut findings, mut left_out) = (Vec::new(), BTreeSet::new());
         for entry in &self.own {
@@ -330,7 +344,8 @@ impl<'a> Dependencies<'a> {
         (findings, left_out)
     }
 
-    /// Whether an object is made: not if it is there, belongs to a table that is not restored, or is in a schema that nothing is restored into.
+    /// Whether an object is created. It is not if it exists, belongs to a table that is not
+    /// restored, or is in a schema that receives no tables.
     fn is_made(&self, entry: &Entry) -> bool {
         let schema = entry.schema.as_deref().unwrap_or_default();
         !self.there.contains(&entry.id)
@@ -338,13 +353,14 @@ impl<'a> Dependencies<'a> {
             && !self.foreign_owners.contains_key(&entry.id)
     }
 
-    /// Needed objects that are not made: those that are there already, and those that nothing brings.
+    /// Reports the dependencies that are not created, because they already exist or nothing
+    /// provides them.
     fn lost_objects(
         &self,
         left_out: &BTreeSet<EntryId>,
         missing_sequences: &mut BTreeSet<(String, String)>,
     ) -> Vec<Finding> {
-        // What is there already, or left out, needs nothing.
+        // Objects that exist or are left out need no dependencies.
         let mut made = self.archive.clone();
         made.entries
             .retain(|entry| !self.there.contains(&entry.id) && !left_out.contains(&entry.id));
@@ -394,7 +410,7 @@ impl<'a> Dependencies<'a> {
         findings
     }
 
-    /// The schemas that something goes to.
+    /// Returns the schemas that receive objects.
     fn schemas(&self) -> BTreeSet<&'a str> {
         let tables = self.restore.tables.iter();
         let tables = tables.map(|table| table.to_schema.as_str());
@@ -406,13 +422,13 @@ impl<'a> Dependencies<'a> {
     }
 }
 
-/// The names that a query gives.
+/// Runs a query that returns names.
 async fn names(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> {
     let rows = ask(session, CONTEXT, sql).await?;
     Ok(rows.into_iter().map(|row| row.text(0)).collect())
 }
 
-/// The entries that a database has already.
+/// Returns the entries that already exist in the database.
 async fn present(session: &Session, entries: &[&Entry]) -> Result<BTreeSet<EntryId>, Fault> {
     let sql = "SELECT n.nspname, c.relname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace";
     let relations = ask(session, CONTEXT, sql).await?.into_iter();
@@ -420,7 +436,7 @@ async fn present(session: &Session, entries: &[&Entry]) -> Result<BTreeSet<Entry
     let mut there = BTreeSet::new();
     for entry in entries {
         let is_there = match (reference(entry), &entry.schema) {
-            // There may be tens of thousands.
+            // Use the prefetched list, because there may be tens of thousands of relations.
             (Some(("to_regclass", _)), Some(schema)) => {
                 relations.contains(&(schema.clone(), entry.name.clone()))
             }

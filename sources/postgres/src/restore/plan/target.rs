@@ -1,4 +1,4 @@
-//! What a server has to offer to a restore.
+//! The capabilities of a restore's target server.
 
 use crate::session::Session;
 use crate::text_row::ask;
@@ -7,42 +7,42 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const CONTEXT: &str = "cannot read what the server offers";
 
-/// The major version since which membership in a role may not allow to become it.
+/// The first major version in which membership in a role need not allow `SET ROLE` to it.
 const SET_OPTION_SINCE: u32 = 16;
 
-/// What a server has to offer to a restore.
+/// The capabilities of a restore's target server.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TargetFacts {
-    /// Its major version.
+    /// The server's major version.
     pub major: u32,
-    /// Whether it is a standby.
+    /// Whether the server is a standby.
     pub in_recovery: bool,
-    /// Whether the role that restores is a superuser.
+    /// Whether the restoring role is a superuser.
     pub is_superuser: bool,
-    /// Whether it may create databases.
+    /// Whether the restoring role may create databases.
     pub may_create_databases: bool,
     /// Names of roles.
     pub roles: BTreeSet<String>,
-    /// Roles that the role that restores may become.
+    /// The roles that the restoring role may become.
     pub member_of: BTreeSet<String>,
     /// Tablespaces, each with whether the role may use it.
     pub tablespaces: BTreeMap<String, bool>,
-    /// Extensions that can be made: each with its versions, and whether the role may make it.
+    /// The available extensions, each with its default version and whether the role may create it.
     pub extensions: BTreeMap<String, AvailableExtension>,
-    /// Access methods of tables.
+    /// The table access methods.
     pub access_methods: BTreeSet<String>,
-    /// Locales of the C library that are known.
+    /// The known C library locales.
     pub locales: BTreeSet<String>,
-    /// Whether ICU is there.
+    /// Whether the server supports ICU.
     pub has_icu: bool,
 }
 
-/// An extension that can be made.
+/// An extension that is available on the server.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AvailableExtension {
-    /// The version that is made if none is named.
+    /// The version that is installed by default.
     pub default_version: String,
-    /// Whether the role that restores may not make it, for it is no superuser.
+    /// Whether the extension needs a superuser, and the restoring role is not one.
     pub needs_superuser: bool,
 }
 
@@ -82,14 +82,15 @@ async fn tablespaces(session: &Session) -> Result<BTreeMap<String, bool>, Fault>
 }
 
 impl TargetFacts {
-    /// Asks a server.
+    /// Reads the facts from a server.
     ///
     /// # Errors
-    /// What the server says.
+    /// A query fails.
     pub async fn read(session: &Session) -> Result<Self, Fault> {
         let info = session.info();
         let mut extensions = BTreeMap::new();
-        // The files of all versions take the server long to read, and a superuser may make each.
+        // Reading the files of all versions is slow, and a superuser may create any extension
+        // anyway.
         let sql = match info.superuser {
             true => "SELECT name, default_version, false FROM pg_catalog.pg_available_extensions",
             false => {
@@ -125,7 +126,7 @@ impl TargetFacts {
         Ok(facts)
     }
 
-    /// Reads which roles there are now.
+    /// Reads the current roles.
     pub(super) async fn read_roles(&mut self, session: &Session) -> Result<(), Fault> {
         let right = match self.major {
             SET_OPTION_SINCE.. => "SET",
@@ -139,7 +140,8 @@ impl TargetFacts {
         Ok(())
     }
 
-    /// Why something that was in a tablespace goes into the default one; nothing if it does not.
+    /// Explains why an object from tablespace `name` goes into the default one. Returns `None` if
+    /// it does not.
     pub(super) fn without_tablespace(&self, name: &str) -> Option<String> {
         let is_default = name.is_empty() || name == "pg_default";
         let why = match self.tablespaces.get(name) {
@@ -154,7 +156,8 @@ impl TargetFacts {
         ))
     }
 
-    /// Whether the C library's locale is known, in any spelling of its encoding: `en_US.UTF-8`, `en_US.utf8`.
+    /// Whether the C library's locale is known, in any spelling of its encoding: `en_US.UTF-8`,
+    /// `en_US.utf8`.
     pub(super) fn knows_locale(&self, name: &str) -> bool {
         let plain = |name: &str| name.replace('-', "").to_lowercase();
         ["C", "POSIX"].contains(&name)

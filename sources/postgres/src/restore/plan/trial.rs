@@ -1,4 +1,5 @@
-//! What only the server can tell: whether it refuses something to the role that restores. That is tried in a transaction that is rolled back.
+//! Tests whether the server rejects statements from the restoring role, by running them in a
+//! transaction that is rolled back.
 
 use super::Finding;
 use super::database::RestoredDatabase;
@@ -16,10 +17,10 @@ use tokio_postgres::error::SqlState;
 
 const CONTEXT: &str = "cannot try what the server refuses";
 
-/// Why the server refuses each object that was tried; `None` if it does not.
+/// The reason that the server rejects each tried object, or `None` if it accepts it.
 pub(super) type TrialErrors = BTreeMap<EntryId, Option<String>>;
 
-/// Tries statements, each for itself, and gives why the server refuses them.
+/// Tries each statement separately, and returns the server's error for each.
 async fn refusals(server: &Target, statements: &[&str]) -> Result<Vec<Option<Fault>>, Fault> {
     let mut refusals = Vec::with_capacity(statements.len());
     let mut open: Option<Session> = None;
@@ -29,7 +30,8 @@ async fn refusals(server: &Target, statements: &[&str]) -> Result<Vec<Option<Fau
             None => begin(server).await?,
         };
         refusals.push(run(&session, CONTEXT, statement).await.err());
-        // A statement may end its session, as an extension does whose library must be loaded when the server starts. The next one gets a new session.
+        // A statement may end its session, for example by creating an extension whose library must
+        // be preloaded. The next statement then gets a new session.
         let undone = run(&session, CONTEXT, "ROLLBACK TO SAVEPOINT trial").await;
         open = undone.is_ok().then_some(session);
     }
@@ -39,7 +41,7 @@ async fn refusals(server: &Target, statements: &[&str]) -> Result<Vec<Option<Fau
     Ok(refusals)
 }
 
-/// A session with an open transaction, and a savepoint before each trial.
+/// Opens a session with a transaction and the savepoint that each trial rolls back to.
 async fn begin(server: &Target) -> Result<Session, Fault> {
     let session = server.maintenance().await?;
     let sql = "BEGIN; SET LOCAL search_path = public; SAVEPOINT trial";
@@ -47,7 +49,8 @@ async fn begin(server: &Target) -> Result<Session, Fault> {
     Ok(session)
 }
 
-/// The statement that shows in any database whether the role may make an object; `None` where the server looks at something else before the role's rights.
+/// Returns a statement that shows, in any database, whether the role may create an object. Returns
+/// `None` if the server checks something else before the role's privileges.
 fn trial(entry: &Entry) -> Option<String> {
     match (entry.kind(), entry.label.as_str()) {
         (Kind::Extension, _) => Some(format!("CREATE EXTENSION {}", quote(&entry.name))),
@@ -65,10 +68,10 @@ fn trial(entry: &Entry) -> Option<String> {
     }
 }
 
-/// Tries objects that the server may refuse. There is no answer for those of which this does not tell.
+/// Tries objects that the server may reject. The result omits those whose trial is inconclusive.
 ///
 /// # Errors
-/// What opening a session gives.
+/// The session cannot be opened.
 pub(super) async fn try_objects(
     server: &Target,
     target: &TargetFacts,
@@ -86,7 +89,8 @@ pub(super) async fn try_objects(
             let is_unknown = is_extension && !target.extensions.contains_key(&entry.name);
             let answer = match refusal {
                 Some(fault) if is_unknown || is_of_rights(&fault) => Some(reason(CONTEXT, &fault)),
-                // This database has it already, or lacks another one that it needs; or somebody holds a lock, or the session ended.
+                // Inconclusive: this database already has the extension or lacks one that it needs,
+                // a lock is held, or the session ended.
                 Some(fault) if is_extension || fault.is_retryable() => return None,
                 _ => None,
             };
@@ -99,7 +103,8 @@ fn is_of_rights(fault: &Fault) -> bool {
     sql_state(fault) == Some(SqlState::INSUFFICIENT_PRIVILEGE.code())
 }
 
-/// The same setting for a role instead of a database: the server lets who may set the one set the other. `None` for other statements.
+/// Rewrites a database setting as a role setting, which needs the same privileges. Returns `None`
+/// for other statements.
 fn for_role(statement: &str, database: &str) -> Option<String> {
     let of_all = format!("ALTER DATABASE {database} SET ");
     if let Some(setting) = statement.strip_prefix(&of_all) {
@@ -110,10 +115,10 @@ fn for_role(statement: &str, database: &str) -> Option<String> {
     is_of_role.then(|| format!("{role} SET {setting}"))
 }
 
-/// Finds properties of a new database that the server will refuse.
+/// Finds the properties of a new database that the server will reject.
 ///
 /// # Errors
-/// What the server says, other than that it refuses them.
+/// Any server error other than a rejection.
 pub(super) async fn try_properties(
     server: &Target,
     database: &RestoredDatabase<'_>,
@@ -144,7 +149,7 @@ pub(super) async fn try_properties(
     let tried: Vec<&str> = settings.iter().map(|(_, sql)| sql.as_str()).collect();
     let refusals = refusals(server, &tried).await?;
     for ((statement, _), refusal) in settings.iter().zip(refusals) {
-        // Roles that come with the restore are not there yet.
+        // Roles that the restore creates do not exist yet.
         let is_of_role = statement.starts_with("ALTER ROLE ");
         let is_told = |fault: &Fault| {
             !(fault.is_retryable() || is_of_role && fault.code == ErrorCode::NotFound)

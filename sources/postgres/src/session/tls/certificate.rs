@@ -1,5 +1,6 @@
-//! What rustls does not do with certificates, and OpenSSL, and so libpq, does: those of X.509 version 1, which PostgreSQL's manual shows how to make, and
-//! those that name their host only as the common name.
+//! Supports certificates that libpq accepts through OpenSSL but rustls does not: X.509 version 1,
+//! which the PostgreSQL manual shows how to create, and those that name their host only in the
+//! common name.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -9,17 +10,17 @@ use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
-/// A certificate of version 1: it has no extensions, hence no names of hosts but the common name.
+/// A version 1 certificate. It has no extensions, so the common name is its only host name.
 pub(super) struct Version1<'a>(X509Certificate<'a>);
 
 impl<'a> Version1<'a> {
-    /// `None` for one of another version, and for what is none.
+    /// Parses a certificate. Returns `None` if it is invalid or has another version.
     pub(super) fn read(certificate: &'a CertificateDer<'_>) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         (certificate.version() == X509Version::V1).then_some(Self(certificate))
     }
 
-    /// Whether the other side has the certificate's key, in a handshake of TLS 1.2.
+    /// Verifies that the peer has the certificate's key, in a TLS 1.2 handshake.
     pub(super) fn verify_tls12_signature(
         &self,
         message: &[u8],
@@ -41,7 +42,7 @@ impl<'a> Version1<'a> {
             .ok_or(Error::InvalidCertificate(CertificateError::BadSignature))
     }
 
-    /// The same in one of TLS 1.3.
+    /// Verifies that the peer has the certificate's key, in a TLS 1.3 handshake.
     pub(super) fn verify_tls13_signature(
         &self,
         message: &[u8],

@@ -1,9 +1,11 @@
-//! The digest of a server's certificate that binds SCRAM to the channel (RFC 5929, `tls-server-end-point`).
+//! The digest of a server's certificate that binds SCRAM to the channel (RFC 5929,
+//! `tls-server-end-point`).
 
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512};
 use holdfast_types::EndPointHash;
 
-/// The digest by the hash of the certificate's own signature; `None` for signatures that it is not defined for.
+/// Returns the certificate's digest, using the hash of its own signature algorithm. Returns `None`
+/// if the digest is undefined for that algorithm.
 pub(super) fn digest(certificate: &[u8]) -> Option<Vec<u8>> {
     let algorithm = match EndPointHash::of(certificate)? {
         EndPointHash::Sha256 => &SHA256,

@@ -1,4 +1,5 @@
-//! What a server was at an exact position of its log, by PostgreSQL's own recovery: the truth that backups are compared with.
+//! Recovers a server to an exact LSN with PostgreSQL's own recovery. Backups are compared with the
+//! result.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use super::{START_TIMEOUT, Server};
 
-/// The files of a server that was stopped in an orderly way.
+/// A copy of the files of a cleanly stopped server.
 ///
-/// As long as the server keeps its log (`wal_keep_size`), and once what is asked for has been flushed, [`ColdCopy::recovered_to`] gives the server as it was then.
+/// [`ColdCopy::recovered_to`] reproduces the server at a later LSN, provided that the WAL up to
+/// there is flushed and retained (`wal_keep_size`).
 #[derive(Debug)]
 pub struct ColdCopy {
     directory: tempfile::TempDir,
@@ -29,11 +31,11 @@ impl ColdCopy {
         Self { directory }
     }
 
-    /// A server of its own that has done all of `origin`'s log whose records begin before `lsn`, and nothing else: a transaction is in
-    /// it if its commit record lies before.
+    /// Starts a separate server that has replayed exactly the WAL records of `origin` that begin
+    /// before `lsn`. It contains the transactions whose commit records precede `lsn`.
     ///
     /// # Panics
-    /// If it does not start, or the log does not reach as far.
+    /// If it does not start, or the WAL does not reach that far.
     #[must_use]
     pub fn recovered_to(&self, origin: &Server, lsn: &str) -> Server {
         let restore = format!("cp {}/%f %p", origin.data().join("pg_wal").display());
@@ -44,7 +46,7 @@ impl ColdCopy {
             .set("recovery_target_lsn", lsn)
             .set("recovery_target_inclusive", "off")
             .set("recovery_target_action", "promote")
-            // Nobody is let in before it is there.
+            // Accept no connections until recovery reaches the target.
             .set("hot_standby", "off");
         let server = Server::place(options);
         copy(&self.directory.path().join("data"), &server.data());
@@ -53,7 +55,7 @@ impl ColdCopy {
         server.user.own(&signal);
         server.finish_setup();
         server.launch();
-        // It runs before it has got there.
+        // The server is running before recovery reaches the target.
         let begun = Instant::now();
         while let Err(error) = server.try_psql("postgres", "SELECT 1") {
             assert!(
@@ -73,7 +75,8 @@ fn copy(from: &Path, to: &Path) {
 }
 
 impl Server {
-    /// Runs a program of the server's as its user, on its data directory (`-D`), while it is stopped: `pg_resetwal` and its like.
+    /// Runs a server program such as `pg_resetwal` on the data directory (`-D`), as the server's
+    /// user. The server must be stopped.
     ///
     /// # Panics
     /// With the program's error, if it fails.
@@ -87,8 +90,9 @@ impl Server {
         assert!(output.status.success(), "{program} failed: {error}");
     }
 
-    /// Overwrites the beginning of a page in the file of a relation, as a broken disk would; gives what was there. The server is stopped meanwhile.
-    /// `relation` is an expression of type `regclass`: `'public.t'`.
+    /// Overwrites the start of a page in a relation's file, as a faulty disk would, and returns the
+    /// old bytes. The server is stopped meanwhile. `relation` is a `regclass` expression, such as
+    /// `'public.t'`.
     ///
     /// # Panics
     /// If there is no such page.
@@ -99,7 +103,7 @@ impl Server {
         page: usize,
         bytes: &[u8],
     ) -> Vec<u8> {
-        /// Bytes of a page, as all builds have it.
+        /// The page size in bytes, which is the same in all the builds.
         const PAGE: usize = 8192;
         let path = self.psql(
             database,

@@ -1,8 +1,9 @@
-//! Rules about commits: where windows meet, and what is visible when.
+//! Rules about commits: window boundaries and visibility.
 
 use super::*;
 
-/// The start of the window is inclusive, its end exclusive: windows that meet at a commit's own position neither lose nor double it.
+/// A window includes its start and excludes its end. Windows that meet exactly at a commit neither
+/// lose nor duplicate it.
 #[tokio::test(flavor = "multi_thread")]
 async fn windows_that_meet_tile_the_history() {
     let (chain, client) = mover("tile").await;
@@ -25,7 +26,7 @@ async fn windows_that_meet_tile_the_history() {
     assert_eq!(commits(chain.start..all[1]).await, all[..1]);
     assert_eq!(commits(all[1]..all[2]).await, all[1..2]);
     assert_eq!(commits(all[1]..end).await, all[1..]);
-    // The slot says the same once it was moved there: what is confirmed is what lies before.
+    // The slot agrees after it is advanced there. Only earlier commits are confirmed.
     let advance = format!(
         "SELECT pg_replication_slot_advance('hold_{}', '{}')",
         chain.database, all[2]
@@ -34,8 +35,9 @@ async fn windows_that_meet_tile_the_history() {
     assert_eq!(commits(chain.start..end).await, all[2..]);
 }
 
-/// A commit record lies before the slot's position, and its transaction is still not visible, because it waits for a standby: the first pages would
-/// be read without it, and the change stream begins behind it.
+/// A commit record precedes the slot's position, but the transaction is still invisible because it
+/// waits for a standby. The first pages would be read without it, and the change stream starts
+/// after it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_that_hangs_before_the_slot_is_waited_for() {
     let server: &'static Server = Box::leak(Box::new(Server::start(Options::default())));
@@ -64,7 +66,8 @@ async fn a_commit_that_hangs_before_the_slot_is_waited_for() {
         tokio::spawn(async move { Slot::create(server, "hang_1", &name, Life::Lasting).await });
     let waits = "SELECT count(*) FROM pg_locks WHERE locktype = 'transactionid' AND NOT granted";
     until(&watcher, waits).await;
-    // The slot waits for `first`. `second` makes it wait once more, and what begins then is not waited for at all.
+    // The slot waits for `first`, and then once more for `second`. It does not wait for
+    // transactions that begin after that.
     run(&second, begin).await;
     run(&first, "COMMIT").await;
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -80,7 +83,8 @@ async fn a_commit_that_hangs_before_the_slot_is_waited_for() {
     )
     .await;
     run(&second, "COMMIT").await;
-    // Servers of 15.20 and its like do not make the slot before the commit is visible: then nothing is left to wait for.
+    // Releases such as 15.20 create the slot only once the commit is visible, which leaves nothing
+    // to wait for.
     let mut does_wait = false;
     while !slot.is_finished() && !does_wait {
         does_wait = count(&watcher, SLOT_WAITS_FOR_THE_HANGING).await > 0;
@@ -134,11 +138,11 @@ async fn a_commit_that_hangs_before_the_slot_is_waited_for() {
     );
 }
 
-/// A row that a transaction with `synchronous_commit = off` wrote is visible before its commit record is flushed. A crash undoes it, and nothing in the log
-/// says so: a part that has it must not count before the flush.
+/// With `synchronous_commit = off`, a row is visible before its commit record is flushed. A crash
+/// undoes it without a trace in the log, so a part that contains it must not count until the flush.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_part_counts_when_what_it_saw_is_flushed() {
-    // The writer of the log sleeps as long as it can.
+    // Make the WAL writer sleep as long as possible.
     let options = Options::default()
         .set("wal_writer_delay", "10s")
         .set("autovacuum", "off");
@@ -173,7 +177,7 @@ async fn a_part_counts_when_what_it_saw_is_flushed() {
     .await;
     finished.await.expect("no panic").expect("flushed");
 
-    // Without the rule: the row is read, and gone after a crash.
+    // Without the rule, the row is read but is gone after a crash.
     run(&quick, "INSERT INTO m VALUES (99, 99, 'lost', NULL)").await;
     let session = session(server, &database, None).await;
     assert_eq!(rows(&session, &layout, "WHERE id = 99").await.len(), 1);
@@ -202,7 +206,7 @@ async fn count(client: &Client, sql: &str) -> i64 {
 const SLOT_WAITS_FOR_THE_HANGING: &str = "SELECT count(*) FROM pg_locks l, pg_stat_activity a
     WHERE a.wait_event = 'SyncRep' AND l.locktype = 'transactionid' AND NOT l.granted AND l.transactionid = a.backend_xid";
 
-/// A window that is read twice folds to the same.
+/// Reading a window twice gives the same fold.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_window_that_is_read_twice_folds_to_the_same() {
     let (chain, client) = mover("twice").await;
