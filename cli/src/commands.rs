@@ -114,7 +114,7 @@ fn shown(value: Option<impl ToString>) -> String {
 
 /// Prints the instant that a typed time resolves to, in this machine's time zone and with its
 /// offset.
-fn tell_time(context: &Context, what: &str, time: Option<AsOf>) {
+fn print_resolved_time(context: &Context, what: &str, time: Option<AsOf>) {
     let now = context.env.clock.now();
     if let Some(Ok(at)) = time.map(|time| time.instant(now)) {
         let shown = Zone::of_machine().show(at.wall);
@@ -167,10 +167,10 @@ fn read_members(
 
 /// Returns the kind of a source, as given or else as inferred from the addresses. Fails if a
 /// member's address is of another kind.
-fn kind_of(said: Option<&str>, members: &[MemberAddress]) -> Result<SourceKind, Fault> {
-    let said = said.map(str::parse::<SourceKind>).transpose()?;
+fn kind_of(declared: Option<&str>, members: &[MemberAddress]) -> Result<SourceKind, Fault> {
+    let declared = declared.map(str::parse::<SourceKind>).transpose()?;
     let first = members.first().map(|member| member.server.kind);
-    let kind = said.or(first).unwrap_or(SourceKind::Mvcc);
+    let kind = declared.or(first).unwrap_or(SourceKind::Mvcc);
     let syntax = kind.descriptor().address;
     let differs = |member: &&MemberAddress| member.server.kind.descriptor().address != syntax;
     match members.iter().find(differs) {

@@ -123,7 +123,7 @@ impl Context {
     }
 
     /// Adds a hint to an error that results from there being no cluster.
-    pub(crate) fn with_way_out(&self, fault: Fault, way_out: &str) -> Fault {
+    pub(crate) fn with_way_out(&self, fault: Fault, remedy: &str) -> Fault {
         let is_absent = match self.cluster {
             Cluster::Named => false,
             Cluster::Possible => fault.code == ErrorCode::Unavailable,
@@ -133,8 +133,8 @@ impl Context {
             return fault;
         }
         let hint = match &fault.hint {
-            Some(hint) => format!("{way_out}; with a cluster, {hint}"),
-            None => way_out.to_owned(),
+            Some(hint) => format!("{remedy}; with a cluster, {hint}"),
+            None => remedy.to_owned(),
         };
         fault.hint(hint)
     }

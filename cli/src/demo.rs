@@ -45,14 +45,14 @@ pub(crate) async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, 
 /// Runs the demo. All of its nodes are gone when this returns, even after an interrupt.
 async fn told(context: &Context, arguments: &DemoArgs, directory: &Path) -> Result<Exit, Fault> {
     let mut report = DemoReport::new(context);
-    let telling = Box::pin(script::tell(context, arguments, directory, &mut report));
+    let running = Box::pin(script::tell(context, arguments, directory, &mut report));
     tokio::select! {
         biased;
         () = crate::roles::interrupted() => {
             context.output.note("demo: interrupted");
             Ok(Exit::Interrupted)
         }
-        told = telling => {
+        told = running => {
             told?;
             report.end();
             Ok(Exit::Ok)

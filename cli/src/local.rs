@@ -28,17 +28,17 @@ pub(crate) const KEY_FILE: &str = "cluster.key";
 /// The coordinator's subdirectory of the state directory.
 const STATE: &str = "coordinator";
 /// How long the cluster may take to elect itself.
-const COMES_UP_WITHIN: Duration = Duration::from_secs(20);
+const CLUSTER_STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval between checks of a full disk.
-const ROOM_PAUSE: Duration = Duration::from_secs(1);
+const DISK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the reason after noticing that the coordinator has ended.
 const REASON_WITHIN: Duration = Duration::from_secs(1);
 /// How long servers may take to release a job's holds after it ends.
-const LETS_GO_WITHIN: Duration = Duration::from_secs(60);
+const HOLD_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay before the user is notified of a long wait.
-const TELLS_AFTER: Duration = Duration::from_secs(2);
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// The interval between polls of a condition.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const CONDITION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A cluster inside this process, for one command.
 #[derive(Debug)]
@@ -315,7 +315,7 @@ impl LocalCluster {
             if free > roles::RESERVE_ALONE {
                 return Ok(());
             }
-            tokio::time::sleep(ROOM_PAUSE).await;
+            tokio::time::sleep(DISK_POLL_INTERVAL).await;
         }
     }
 
@@ -324,7 +324,7 @@ impl LocalCluster {
     pub(crate) async fn settle(&self, context: &Context) -> Result<bool, Fault> {
         let begun = context.env.clock.monotonic();
         let mut interrupted = std::pin::pin!(roles::interrupted());
-        let (mut is_told, mut is_given_up) = (false, false);
+        let (mut is_notified, mut is_given_up) = (false, false);
         loop {
             let jobs = self.api().list_jobs(v1::ListJobsRequest::default()).await?;
             let is_over = |job: &v1::Job| state_of(job).is_some_and(JobState::is_terminal);
@@ -336,22 +336,22 @@ impl LocalCluster {
                 return Ok(!holds.is_empty());
             }
             let waited = context.env.clock.monotonic().saturating_sub(begun);
-            if is_given_up || waited > LETS_GO_WITHIN {
+            if is_given_up || waited > HOLD_RELEASE_TIMEOUT {
                 context.output.note(
                     "a server did not let go of what the job held: run the same command again when it can be reached",
                 );
                 return Ok(true);
             }
-            if waited > TELLS_AFTER && !is_told {
+            if waited > WAIT_NOTICE_DELAY && !is_notified {
                 context.output.note(
                     "waiting for the server to let go of what the job held; Ctrl-C leaves that to the same command, run again",
                 );
-                is_told = true;
+                is_notified = true;
             }
             tokio::select! {
                 biased;
                 () = &mut interrupted => is_given_up = true,
-                () = tokio::time::sleep(LOOK_AGAIN) => {}
+                () = tokio::time::sleep(CONDITION_POLL_INTERVAL) => {}
             }
         }
     }
@@ -384,7 +384,7 @@ async fn until(
     env: &Env,
     mut is_so: impl AsyncFnMut() -> Result<bool, Fault>,
 ) -> Result<(), Fault> {
-    let deadline = env.clock.monotonic() + COMES_UP_WITHIN;
+    let deadline = env.clock.monotonic() + CLUSTER_STARTUP_TIMEOUT;
     while !is_so().await? {
         if env.clock.monotonic() > deadline {
             return Err(Fault::new(
@@ -392,7 +392,7 @@ async fn until(
                 "the cluster inside this process did not come up",
             ));
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(CONDITION_POLL_INTERVAL).await;
     }
     Ok(())
 }

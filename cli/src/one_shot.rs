@@ -17,7 +17,7 @@ use crate::server_identity::source_name;
 
 /// The number of task slots in addition to the streams. It keeps all streams busy while one task is
 /// being stored and committed, or prepared.
-const READY: u32 = 1;
+const EXTRA_TASK_SLOTS: u32 = 1;
 
 /// Runs one job without a standing cluster.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl OneShot {
     ) -> Result<Self, Fault> {
         let streams = arguments.streams;
         let options = LocalOptions {
-            slots: streams.saturating_add(READY),
+            slots: streams.saturating_add(EXTRA_TASK_SLOTS),
             pg_tools: arguments.pg_tools.clone(),
             member_net: None,
         };

@@ -32,7 +32,7 @@ use crate::output::Output;
 use crate::typed_line;
 
 /// The minimum election timeout of a node that will never have peers.
-const ALONE: Duration = Duration::from_millis(40);
+const SINGLE_NODE_ELECTION_TIMEOUT: Duration = Duration::from_millis(40);
 /// The time between two looks at a coordinator that is starting.
 const STATUS_AGAIN: Duration = Duration::from_millis(200);
 /// The free bytes below which such a node accepts no new work. It needs few, because its log is
@@ -225,9 +225,9 @@ pub(crate) async fn start_coordinator(
     let tls = (role.security.tls(env, &key, &[&role.listen, &advertise])).await?;
     let mut raft = RaftConfig::new(NodeId(role.node), role.data_dir, advertise);
     if role.for_good {
-        raft.election_min = ALONE;
-        raft.election_max = 2 * ALONE;
-        raft.heartbeat = ALONE / 2;
+        raft.election_min = SINGLE_NODE_ELECTION_TIMEOUT;
+        raft.election_max = 2 * SINGLE_NODE_ELECTION_TIMEOUT;
+        raft.heartbeat = SINGLE_NODE_ELECTION_TIMEOUT / 2;
         raft.disk_reserve = RESERVE_ALONE;
     }
     let mut config = CoordinatorConfig::new(raft, role.listen, key);

@@ -7,7 +7,7 @@ use std::io::{self, BufRead, Read, stdin};
 use std::sync::Arc;
 
 /// The maximum size of such a file, in bytes.
-const LONGEST: u64 = 1 << 20;
+const MAX_TEXT_FILE_BYTES: u64 = 1 << 20;
 /// Quotation marks, including those of word processors.
 const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
@@ -69,7 +69,10 @@ async fn read_bytes(env: &Env, file: &str, what: &str) -> Result<Vec<u8>, Fault>
         return read_small_file(env, file).await;
     }
     let mut line = Vec::new();
-    let read = stdin().lock().take(LONGEST).read_until(b'\n', &mut line);
+    let read = stdin()
+        .lock()
+        .take(MAX_TEXT_FILE_BYTES)
+        .read_until(b'\n', &mut line);
     read.map_err(|error| {
         invalid(format!(
             "the {what} cannot be read from standard input: {error}"
@@ -80,9 +83,9 @@ async fn read_bytes(env: &Env, file: &str, what: &str) -> Result<Vec<u8>, Fault>
 
 async fn read_small_file(env: &Env, file: &str) -> Result<Vec<u8>, Fault> {
     let bytes = read_file(env, file.to_owned()).await?;
-    match bytes.len() as u64 > LONGEST {
+    match bytes.len() as u64 > MAX_TEXT_FILE_BYTES {
         true => Err(invalid(format!(
-            "the file {file} is longer than {LONGEST} bytes"
+            "the file {file} is longer than {MAX_TEXT_FILE_BYTES} bytes"
         ))),
         false => Ok(bytes),
     }

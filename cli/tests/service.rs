@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The timeout for actions that should be immediate.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Builds the command for a single-process cluster on a free port.
 fn cluster_of_one(data: &Path) -> Command {
@@ -25,7 +25,9 @@ fn systemd_is_told_when_a_service_is_ready() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a socket");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    socket
+        .set_read_timeout(Some(PROCESS_TIMEOUT))
+        .expect("a timeout");
     let mut process = cluster_of_one(&directory.path().join("data"))
         .env("NOTIFY_SOCKET", &path)
         .stdout(Stdio::null())
@@ -54,7 +56,7 @@ fn a_process_ends_in_order_when_nobody_reads_its_log() {
     drop(process.stderr.take());
     let asked = Command::new("kill").arg(process.id().to_string()).status();
     assert!(asked.is_ok_and(|status| status.success()));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + PROCESS_TIMEOUT;
     while process.try_wait().expect("a child").is_none() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(50));
     }

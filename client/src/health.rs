@@ -14,12 +14,12 @@ use crate::ControlApi;
 
 /// The timeout for listing sources, schedules and jobs. A cluster that has just lost its leader is
 /// shown without them.
-const PATIENCE: Duration = Duration::from_secs(5);
+const HEALTH_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The percentage of its WAL budget at which a hold is reported.
 const LOG_PERCENT: u64 = 80;
 /// The retained bytes of WAL at which a slot without a hold is reported. Nothing drops such a slot
 /// automatically.
-const MUCH_LOG: u64 = 1 << 30;
+const FOREIGN_SLOT_WARNING_BYTES: u64 = 1 << 30;
 /// The age after which a hold on a member's former server is reported. That server may be gone
 /// permanently.
 const LEFT_BEHIND_SECONDS: f64 = 3600.0;
@@ -448,7 +448,7 @@ impl Health {
         for foreign in &self.status.foreign_slots {
             let source = &foreign.source;
             let Some(slot) = &foreign.slot else { continue };
-            if slot.active || slot.wal_retained_bytes < MUCH_LOG {
+            if slot.active || slot.wal_retained_bytes < FOREIGN_SLOT_WARNING_BYTES {
                 continue;
             }
             found.warning(
@@ -489,11 +489,11 @@ impl Problems {
 
 /// Awaits a response with a timeout.
 async fn in_time<T>(answer: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
-    match tokio::time::timeout(PATIENCE, answer).await {
+    match tokio::time::timeout(HEALTH_QUERY_TIMEOUT, answer).await {
         Ok(answer) => answer,
         Err(_) => Err(Fault::new(
             ErrorCode::DeadlineExceeded,
-            format!("no answer within {} s", PATIENCE.as_secs()),
+            format!("no answer within {} s", HEALTH_QUERY_TIMEOUT.as_secs()),
         )),
     }
 }

@@ -22,9 +22,9 @@ use crate::Credentials;
 /// many addresses one call tries.
 pub const MAX_ADDRESSES: usize = 32;
 /// The backoff before the second round over all addresses. It doubles with each further round.
-const FIRST_WAIT: Duration = Duration::from_millis(100);
+const FIRST_ROUND_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum backoff between two rounds.
-const MOST_WAIT: Duration = Duration::from_secs(1);
+const MAX_ROUND_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Who a client is, and how long it tries.
 #[derive(Debug, Clone)]
@@ -182,7 +182,7 @@ impl Endpoints {
     }
 
     /// Makes the next call start at a different coordinator from the one that responded last.
-    pub(crate) fn turn_away(&self) {
+    pub(crate) fn prefer_next_endpoint(&self) {
         let next = (self.preferred.load(Ordering::Relaxed) + 1) % self.endpoints.len();
         self.preferred.store(next, Ordering::Relaxed);
     }
@@ -201,7 +201,7 @@ impl Endpoints {
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
         let started = self.env.clock.monotonic();
-        let mut wait = FIRST_WAIT;
+        let mut wait = FIRST_ROUND_BACKOFF;
         loop {
             let first = self.preferred.load(Ordering::Relaxed);
             let mut last = None;
@@ -242,7 +242,7 @@ impl Endpoints {
                 }));
             }
             tokio::time::sleep(self.jittered(wait)).await;
-            wait = (wait * 2).min(MOST_WAIT);
+            wait = (wait * 2).min(MAX_ROUND_BACKOFF);
         }
     }
 

@@ -99,7 +99,7 @@ impl JobWatch {
     async fn lost(&mut self) {
         const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
         self.stream = None;
-        self.endpoints.turn_away();
+        self.endpoints.prefer_next_endpoint();
         tokio::time::sleep(PAUSE).await;
     }
 }

@@ -117,10 +117,10 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
 }
 
 /// The maximum length of a store's text in an error.
-const LONGEST: usize = 600;
+const MAX_STORE_TEXT_CHARS: usize = 600;
 
 fn shortened(text: String) -> String {
-    match text.char_indices().nth(LONGEST) {
+    match text.char_indices().nth(MAX_STORE_TEXT_CHARS) {
         None => text,
         Some((end, _)) => format!("{} …", text.get(..end).unwrap_or_default()),
     }
@@ -154,7 +154,7 @@ pub(crate) fn of_store(number: usize, fault: Fault) -> Fault {
 
 /// Returns whether an error may clear within a second. A full store stays full, but a response may
 /// have been corrupted in transit.
-pub(crate) fn may_pass(fault: &Fault) -> bool {
+pub(crate) fn is_transient_store_error(fault: &Fault) -> bool {
     fault.code == ErrorCode::Corrupted
         || (fault.is_retryable() && fault.code != ErrorCode::StorageFull)
 }

@@ -9,7 +9,7 @@ const STATUS: &str = "Server returned non-2xx status code: ";
 /// The client's message for a redirect without a destination.
 const BARE_REDIRECT: &str = "Received redirect without LOCATION";
 /// The maximum length of a server's message in an error.
-const LONGEST_MESSAGE: usize = 300;
+const MAX_SERVER_MESSAGE_CHARS: usize = 300;
 
 /// The class of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -226,7 +226,7 @@ fn element(text: &str, name: &str) -> Option<String> {
     let (inner, _) = rest.split_once(&format!("</{name}>"))?;
     let inner = quick_xml::escape::unescape(inner).ok()?;
     let line = inner.trim().lines().next()?;
-    let shown: String = line.chars().take(LONGEST_MESSAGE).collect();
+    let shown: String = line.chars().take(MAX_SERVER_MESSAGE_CHARS).collect();
     (!shown.is_empty()).then_some(shown)
 }
 

@@ -14,7 +14,7 @@ use crate::store::{CollectionStore, damaged};
 /// The size of one chunk of a probe, in bytes.
 const PIECE: usize = 64 << 10;
 /// The maximum size of a probe in bytes. The whole probe is held in memory.
-const MOST: u64 = 256 << 20;
+const MAX_PROBE_BYTES: u64 = 256 << 20;
 
 /// The content of a second write to an existing name, which every store must refuse.
 const SECOND: &[u8] = b"a second object under one name\n";
@@ -50,7 +50,7 @@ impl CollectionStore {
     }
 
     async fn try_out(&self, at: &Path, name: &str, bytes: u64) -> Result<ProbeReport, Fault> {
-        let bytes = bytes.clamp(1, MOST);
+        let bytes = bytes.clamp(1, MAX_PROBE_BYTES);
         let text = name.to_owned();
         let content = move || content(&text, bytes);
         let (chunks, digest) = self.env().blocking(content).await;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::deadline::{CALL_DEADLINE, within};
-use crate::error::{REMOVING, may_pass, of_store};
+use crate::error::{REMOVING, is_transient_store_error, of_store};
 use crate::placement::Placements;
 use crate::provider::StoreProvider;
 use crate::received::received;
@@ -338,16 +338,16 @@ impl CollectionStore {
         let result = within(CALL_DEADLINE, "reading", at, get).await?;
         check_length(at, result.meta.size, length)?;
         let mut stream = result.into_stream();
-        let (mut hasher, mut came) = (Hasher::new(), 0u64);
+        let (mut hasher, mut received_bytes) = (Hasher::new(), 0u64);
         while let Some(chunk) = within(CALL_DEADLINE, "reading", at, stream.try_next()).await? {
-            came = came.saturating_add(chunk.len() as u64);
+            received_bytes = received_bytes.saturating_add(chunk.len() as u64);
             let digesting = move || {
                 hasher.update(&chunk);
                 hasher
             };
             hasher = self.env().blocking(digesting).await;
         }
-        check_length(at, came, length)?;
+        check_length(at, received_bytes, length)?;
         Ok(hasher.finish())
     }
 
@@ -524,7 +524,7 @@ impl CollectionStore {
         let (mut failures, mut damages) = (1, 1);
         loop {
             let fault = match operation().await {
-                Err(fault) if may_pass(&fault) => self.own(fault),
+                Err(fault) if is_transient_store_error(&fault) => self.own(fault),
                 other => return other.map_err(|fault| self.own(fault)),
             };
             let (count, limit) = match fault.code {

@@ -9,7 +9,7 @@ use crate::leader_term::{CheckOutcome, LeaderTerm};
 use crate::questions::Question;
 
 /// The interval between checks that the queried worker is still connected.
-const GLANCE: Duration = Duration::from_millis(500);
+const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Has a worker check a member, one of its holds, or what a restore would create there. Returns the
 /// worker's name (empty if there was none) and the result. There is no timeout: only the end of the
@@ -49,7 +49,7 @@ async fn wait(
     incarnation: Incarnation,
 ) -> CheckOutcome {
     loop {
-        match tokio::time::timeout(GLANCE, &mut question.answer).await {
+        match tokio::time::timeout(WORKER_POLL_INTERVAL, &mut question.answer).await {
             Ok(Ok(outcome)) => return outcome,
             Ok(Err(_)) => return Err(gone(worker)),
             Err(_) if term.sessions.is_open(worker, incarnation) => {}

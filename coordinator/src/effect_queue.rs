@@ -65,7 +65,7 @@ impl<K: Ord + Clone> EffectQueue<K> {
     /// Returns the effects to start now. Each counts as running until [`EffectQueue::succeeded`] or
     /// [`EffectQueue::failed`].
     pub(crate) fn take_due(&mut self, now: Duration) -> Vec<K> {
-        let room = self.at_once.saturating_sub(self.running.len());
+        let free_slots = self.at_once.saturating_sub(self.running.len());
         let due: Vec<K> = self
             .pending
             .iter()
@@ -75,7 +75,7 @@ impl<K: Ord + Clone> EffectQueue<K> {
                     .get(key)
                     .is_none_or(|backoff| backoff.until <= now)
             })
-            .take(room)
+            .take(free_slots)
             .cloned()
             .collect();
         self.running.extend(due.iter().cloned());

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 use crate::core::Core;
 
 /// The timeout for obtaining keys. It expires before the client stops waiting.
-const ASKED_WITHIN: Duration = Duration::from_secs(45);
+const KEY_REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Parses the keys of a request.
 pub(crate) fn read_ring(given: Option<v1::EncryptionKeys>) -> Result<KeyRing, Fault> {
@@ -26,13 +26,13 @@ pub(crate) fn read_ring(given: Option<v1::EncryptionKeys>) -> Result<KeyRing, Fa
 }
 
 async fn in_time<T>(asking: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
-    match tokio::time::timeout(ASKED_WITHIN, asking).await {
+    match tokio::time::timeout(KEY_REQUEST_TIMEOUT, asking).await {
         Ok(answer) => answer,
         Err(_) => Err(Fault::new(
             ErrorCode::Unavailable,
             format!(
                 "the key management services did not answer within {} s",
-                ASKED_WITHIN.as_secs()
+                KEY_REQUEST_TIMEOUT.as_secs()
             ),
         )
         .hint("check that the coordinators can reach them")),

@@ -16,7 +16,7 @@ use crate::leader_term::LeaderTerm;
 /// have died before logging them.
 const RECENT: Millis = Millis(5_000);
 /// The minimum duration of a stall that is logged.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MIN_LOGGED_STALL: Duration = Duration::from_secs(5);
 
 /// A job that has not ended.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ impl JobEnd {
         }
     }
 
-    fn tell(&self) {
+    fn log_outcome(&self) {
         let Self { job, state, .. } = self;
         let kind = self.kind;
         let source = self.source.as_ref().map(tracing::field::display);
@@ -89,7 +89,7 @@ impl JobLog {
     pub(crate) fn begin(core: &Core) -> Self {
         let now = core.env.clock.now();
         let ended = core.replica.read(|ledger| ended_since(ledger, now));
-        ended.iter().for_each(JobEnd::tell);
+        ended.iter().for_each(JobEnd::log_outcome);
         Self::default()
     }
 
@@ -125,12 +125,12 @@ impl JobLog {
         for (job, reason) in paused {
             tracing::info!(reason, "job {job} paused");
         }
-        ended.iter().for_each(JobEnd::tell);
+        ended.iter().for_each(JobEnd::log_outcome);
     }
 
     /// Logs the jobs that have stalled, and those that continue again. These two lines summarise
     /// all failures and retries in between.
-    pub(crate) fn look_at_standstills(&mut self, core: &Core, term: &LeaderTerm) {
+    pub(crate) fn log_stalled_jobs(&mut self, core: &Core, term: &LeaderTerm) {
         // No job makes progress while the leader's disk is full, and that is logged separately.
         if core.replica.cramped().is_some() {
             return;
@@ -163,7 +163,7 @@ impl JobLog {
                 since: now,
                 is_told: false,
             });
-            if !standstill.is_told && now.saturating_sub(standstill.since) >= PATIENCE {
+            if !standstill.is_told && now.saturating_sub(standstill.since) >= MIN_LOGGED_STALL {
                 standstill.is_told = true;
                 tracing::warn!("job {job} waits: {reason}");
             }

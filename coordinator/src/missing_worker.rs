@@ -7,7 +7,7 @@ use crate::core::Core;
 
 /// The maximum number of missing workers that are listed. The list would otherwise grow without
 /// bound if every process has a new name.
-const MOST_MISSING: usize = 200;
+const MAX_MISSING_WORKERS: usize = 200;
 
 /// Ends a process's leases, and lists its worker as missing until it returns or is removed. Returns
 /// whether the process was registered. Nothing changes if another process has the worker's name.
@@ -58,7 +58,7 @@ fn surplus(ledger: &Ledger) -> Option<WorkerId> {
         let workers = ledger.workers();
         workers.filter_map(|worker| Some((worker.missing_since()?, &worker.id)))
     };
-    let is_full = missing().count() >= MOST_MISSING;
+    let is_full = missing().count() >= MAX_MISSING_WORKERS;
     let (_, oldest) = missing().min().filter(|_| is_full)?;
     Some(oldest.clone())
 }

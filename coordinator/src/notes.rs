@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The window over which a rate is computed.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
 /// The minimum period for computing a rate. Anything shorter is noise.
-const SHORTEST_STRETCH: Duration = Duration::from_millis(500);
+const MIN_RATE_PERIOD: Duration = Duration::from_millis(500);
 /// The maximum number of samples per job: the window at four samples per second, plus a margin.
 const MAX_SAMPLES: usize = 64;
 
@@ -78,12 +78,11 @@ impl Notes {
         let (Some(first), Some(last)) = (samples.front(), samples.back()) else {
             return Rate::default();
         };
-        let stretch = now.saturating_sub(first.at);
-        if stretch < SHORTEST_STRETCH {
+        let period = now.saturating_sub(first.at);
+        if period < MIN_RATE_PERIOD {
             return Rate::default();
         }
-        let per_second =
-            |from: u64, to: u64| to.saturating_sub(from) as f64 / stretch.as_secs_f64();
+        let per_second = |from: u64, to: u64| to.saturating_sub(from) as f64 / period.as_secs_f64();
         Rate {
             bytes: per_second(first.bytes, last.bytes),
             weight: per_second(first.weight, last.weight),

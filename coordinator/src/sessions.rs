@@ -239,21 +239,21 @@ impl Sessions {
     }
 
     /// Records the activities of a worker's tasks.
-    pub(crate) fn note_activities(&self, worker: &WorkerId, said: Vec<v1::TaskActivity>) {
-        let activities = said
+    pub(crate) fn note_activities(&self, worker: &WorkerId, reported: Vec<v1::TaskActivity>) {
+        let activities = reported
             .into_iter()
             .take(MAX_ACTIVITIES)
-            .map(|said| {
+            .map(|reported| {
                 let task = TaskId {
-                    job: holdfast_types::JobId(said.job),
-                    index: said.task,
+                    job: holdfast_types::JobId(reported.job),
+                    index: reported.task,
                 };
                 let activity = Activity {
-                    doing: said.doing,
-                    idle_ms: said.idle_ms,
-                    step: said.step,
+                    doing: reported.doing,
+                    idle_ms: reported.idle_ms,
+                    step: reported.step,
                 };
-                ((task, Epoch(said.epoch)), activity)
+                ((task, Epoch(reported.epoch)), activity)
             })
             .collect();
         self.lock().activities.insert(worker.clone(), activities);

@@ -21,7 +21,7 @@ const CHUNK: usize = 1 << 20;
 const PLAIN_BLOCK: usize = 4 << 20;
 
 /// Returns this thread's CPU time in seconds.
-fn computed() -> f64 {
+fn thread_cpu_seconds() -> f64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
@@ -160,7 +160,7 @@ struct Measurement {
 }
 
 fn tuple_file(columns: u16, rows: &[u8]) -> Measurement {
-    let started = computed();
+    let started = thread_cpu_seconds();
     let mut writer = TupleFileWriter::new(columns, TupleFileOptions::default()).expect("a level");
     let mut file = Vec::new();
     let mut rest = rows;
@@ -172,15 +172,15 @@ fn tuple_file(columns: u16, rows: &[u8]) -> Measurement {
     }
     let (rest, _) = writer.finish().expect("closes");
     file.extend_from_slice(&rest);
-    let write = computed() - started;
+    let write = thread_cpu_seconds() - started;
     let file = Bytes::from(file);
-    let started = computed();
+    let started = thread_cpu_seconds();
     let reader = TupleFileReader::open(file.clone()).expect("sound");
     let mut length = 0;
     for block in reader.read() {
         length += block.expect("sound").bytes().len();
     }
-    let read = computed() - started;
+    let read = thread_cpu_seconds() - started;
     assert_eq!(length, rows.len());
     Measurement {
         stored: file.len(),
@@ -202,15 +202,15 @@ fn encryption(columns: u16, rows: &[u8]) -> Measurement {
     // Use uniquely owned buffers, as a writer does.
     let pieces = file.chunks(4 << 20).map(|piece| piece.to_vec().into());
     let pieces: Vec<Bytes> = pieces.collect();
-    let started = computed();
+    let started = thread_cpu_seconds();
     let sealed = envelope.seal(path, pieces, &summary.digest);
     let sealed = sealed.expect("seals");
-    let write = computed() - started;
+    let write = thread_cpu_seconds() - started;
     let stored = Bytes::from(sealed.pieces.concat());
     assert_eq!(Digest::of(&stored), sealed.digest);
-    let started = computed();
+    let started = thread_cpu_seconds();
     let opened = envelope.open(path, stored).expect("opens");
-    let read = computed() - started;
+    let read = thread_cpu_seconds() - started;
     assert_eq!(opened, file);
     Measurement {
         stored: file.len(),
@@ -220,21 +220,21 @@ fn encryption(columns: u16, rows: &[u8]) -> Measurement {
 }
 
 fn plain(rows: &[u8]) -> Measurement {
-    let started = computed();
+    let started = thread_cpu_seconds();
     let mut compressor = zstd::bulk::Compressor::new(1).expect("a level");
     let blocks: Vec<Vec<u8>> = rows
         .chunks(PLAIN_BLOCK)
         .map(|block| compressor.compress(block).expect("compressed"))
         .collect();
-    let write = computed() - started;
-    let started = computed();
+    let write = thread_cpu_seconds() - started;
+    let started = thread_cpu_seconds();
     let mut decompressor = zstd::bulk::Decompressor::new().expect("a decompressor");
     let mut length = 0;
     for block in &blocks {
         let rows = decompressor.decompress(block, PLAIN_BLOCK);
         length += rows.expect("sound").len();
     }
-    let read = computed() - started;
+    let read = thread_cpu_seconds() - started;
     assert_eq!(length, rows.len());
     Measurement {
         stored: blocks.iter().map(Vec::len).sum(),

@@ -96,23 +96,23 @@ impl Kdf {
     };
     /// The maximum cost that a reader accepts from an object: 1 GiB, 16 passes and 16 lanes, or
     /// 10,000,000 iterations.
-    const MOST: (u32, u32, u32, u32) = (1 << 20, 16, 16, 10_000_000);
+    const MAX_KDF_COST: (u32, u32, u32, u32) = (1 << 20, 16, 16, 10_000_000);
 
     /// Returns whether the parameters are within a reader's limits.
     fn is_within_bounds(&self) -> bool {
-        let (most_memory, most_passes, most_lanes, most_iterations) = Self::MOST;
+        let (max_memory, max_passes, max_lanes, max_iterations) = Self::MAX_KDF_COST;
         match *self {
             Self::Argon2id {
                 memory_kib,
                 passes,
                 lanes,
             } => {
-                (1..=most_passes).contains(&passes)
-                    && (1..=most_lanes).contains(&lanes)
-                    && memory_kib <= most_memory
+                (1..=max_passes).contains(&passes)
+                    && (1..=max_lanes).contains(&lanes)
+                    && memory_kib <= max_memory
                     && memory_kib >= lanes.saturating_mul(8)
             }
-            Self::Pbkdf2Sha256 { iterations } => (1..=most_iterations).contains(&iterations),
+            Self::Pbkdf2Sha256 { iterations } => (1..=max_iterations).contains(&iterations),
         }
     }
 }

@@ -332,9 +332,9 @@ fn not_among(info: &KeyInfo, uri: &KmsUri) -> Fault {
 
 /// Combines several errors into one, which is retryable if any of them is.
 fn combined(failures: Vec<Fault>) -> Fault {
-    let may_pass = failures.iter().position(Fault::is_retryable);
+    let retryable = failures.iter().position(Fault::is_retryable);
     let mut failures = failures;
-    if let Some(at) = may_pass {
+    if let Some(at) = retryable {
         failures.swap(0, at);
     }
     let mut failures = failures.into_iter();

@@ -50,8 +50,8 @@ pub(crate) fn spellings(given: &Secret) -> Vec<Secret> {
 /// are never zeroed.
 fn collect(of: &Secret, letters: impl Iterator<Item = char>) -> Secret {
     // Composition or decomposition at most triples the length.
-    let most = 3 * of.expose().len() + MARK.len_utf8();
-    let mut text = String::with_capacity(most);
+    let max_length = 3 * of.expose().len() + MARK.len_utf8();
+    let mut text = String::with_capacity(max_length);
     text.extend(letters);
     Secret::new(text)
 }

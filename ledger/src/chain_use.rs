@@ -69,6 +69,6 @@ impl Job {
         self.kind() == JobKind::Expire
             && !self.is_over()
             && self.spec.collection() == collection
-            && self.chains_in_use().any(|wanted| wanted == chain)
+            && self.chains_in_use().any(|used_chain| used_chain == chain)
     }
 }

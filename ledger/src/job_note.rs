@@ -39,11 +39,16 @@ impl JobNote {
 }
 
 /// Adds a note unless it is a duplicate. Sets `are_more` instead if the list is full.
-pub(crate) fn remember(notes: &mut Vec<JobNote>, are_more: &mut bool, most: usize, note: JobNote) {
+pub(crate) fn remember(
+    notes: &mut Vec<JobNote>,
+    are_more: &mut bool,
+    max_notes: usize,
+    note: JobNote,
+) {
     if notes.contains(&note) {
         return;
     }
-    match notes.len() < most {
+    match notes.len() < max_notes {
         true => notes.push(note),
         false => *are_more = true,
     }

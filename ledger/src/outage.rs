@@ -10,7 +10,7 @@ use crate::settings::Setting;
 /// The maximum time between two failures that counts as waiting. A failed party is retried within
 /// minutes, so a longer gap means that the coordinators were down or their clocks jumped. That must
 /// not count against the party.
-const LONGEST_PAUSE: Millis = Millis(15 * 60_000);
+const MAX_FAILURE_GAP: Millis = Millis(15 * 60_000);
 
 /// An unreachable, slow or full party that blocks a part of a job. The outage ends when that part
 /// makes progress.
@@ -97,7 +97,7 @@ impl Job {
     /// Returns the existing outage for a party, if any.
     #[must_use]
     pub fn outage(&self, member: Option<u32>, party: Party) -> Option<&Outage> {
-        let party = self.to_blame(member, Some(party));
+        let party = self.responsible_party(member, Some(party));
         let mut outages = self.outages.iter();
         outages.find(|known| (known.member, known.party) == (member, party))
     }
@@ -111,7 +111,7 @@ impl Job {
 
     /// Returns the party responsible for a failure. The default is the member, or the store if
     /// there is no member.
-    pub(crate) fn to_blame(&self, member: Option<u32>, party: Option<Party>) -> Party {
+    pub(crate) fn responsible_party(&self, member: Option<u32>, party: Option<Party>) -> Party {
         let stores = self.spec.access().localities.len();
         match (party, member) {
             (Some(Party::Store(number)), _) if usize::from(number) <= stores => {
@@ -131,11 +131,11 @@ impl Job {
         // A party that has not failed for this long, while another party of the same part has, has
         // recovered.
         self.outages.retain(|other| {
-            other.member != failed.member || at.since(other.failed_at) <= LONGEST_PAUSE
+            other.member != failed.member || at.since(other.failed_at) <= MAX_FAILURE_GAP
         });
         let outage = match known {
             Some(known) => {
-                let more = at.since(known.failed_at).min(LONGEST_PAUSE);
+                let more = at.since(known.failed_at).min(MAX_FAILURE_GAP);
                 let waited = Millis(known.waited.0.saturating_add(more.0));
                 Outage {
                     since: known.since,

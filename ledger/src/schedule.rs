@@ -13,7 +13,7 @@ use crate::access::Principal;
 /// The first backoff of a failed run, if retries are enabled. It doubles with each further failure.
 const FIRST_RETRY: Millis = Millis(60_000);
 /// The maximum backoff of a failed run.
-const LAST_RETRY: Millis = Millis(3_600_000);
+const MAX_RETRY_BACKOFF: Millis = Millis(3_600_000);
 /// The maximum number of former keys that an incremental schedule keeps.
 pub(crate) const MAX_FORMER_KEYS: usize = 8;
 /// A run that is later than this backs up as of now, because the source may no longer have the
@@ -135,8 +135,8 @@ impl ScheduleRecord {
             OnFailure::Pause => self.pause(),
             OnFailure::Retry if self.is_active() => {
                 let doublings = self.failures_in_a_row.saturating_sub(1).min(MAX_DOUBLINGS);
-                let rest = Millis((FIRST_RETRY.0 << doublings).min(LAST_RETRY.0));
-                let soon = at.plus(rest);
+                let backoff = Millis((FIRST_RETRY.0 << doublings).min(MAX_RETRY_BACKOFF.0));
+                let soon = at.plus(backoff);
                 // Keep the regular time if it is sooner.
                 if self.next_run.is_none_or(|next| soon < next) {
                     self.run_at(soon);

@@ -80,8 +80,8 @@ fn fires(expression: &str, page: &str) -> bool {
             let value = labels.get(name).copied();
             value.unwrap_or_else(|| panic!("{expression}: {metric} has no label {name}"))
         };
-        if let Some((name, wanted)) = matcher.split_once("=\"")
-            && label(name) != wanted.trim_end_matches('"')
+        if let Some((name, expected)) = matcher.split_once("=\"")
+            && label(name) != expected.trim_end_matches('"')
         {
             continue;
         }

@@ -20,15 +20,15 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::exposition::ScrapeData;
 
 /// The maximum number of concurrent connections. Further ones are closed.
-const MOST_CONNECTIONS: usize = 16;
+const MAX_SCRAPE_CONNECTIONS: usize = 16;
 /// The timeout for reading a request, and for an idle connection.
-const PATIENCE: Duration = Duration::from_secs(60);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for querying the coordinator. Scrapers give up after ten seconds.
 const SCRAPE: Duration = Duration::from_secs(8);
 /// The backoff between attempts to accept when the system is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of jobs that are counted.
-const MOST_JOBS: u32 = 10_000;
+const MAX_COUNTED_JOBS: u32 = 10_000;
 /// The content type of the page.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -70,20 +70,20 @@ impl MetricsServer {
 }
 
 async fn accept(mut listener: Box<dyn Listener>, env: Env, logins: Arc<dyn Logins>) {
-    let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_SCRAPE_CONNECTIONS));
     // Dropping the set aborts the connections.
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         match listener.accept().await {
             Ok(connection) => {
-                let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
+                let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
                     continue;
                 };
                 let (env, logins) = (env.clone(), Arc::clone(&logins));
                 connections.spawn(async move {
                     serve(connection, &env, logins.as_ref()).await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(error) => {
@@ -111,7 +111,7 @@ async fn serve(connection: Connection, env: &Env, logins: &dyn Logins) {
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(PATIENCE)
+        .header_read_timeout(HEADER_READ_TIMEOUT)
         .serve_connection(TokioIo::new(connection.socket), answering)
         .await;
     if let Err(error) = served {
@@ -174,7 +174,7 @@ async fn answer(
 async fn take(env: &Env, api: &dyn ControlApi) -> Result<ScrapeData, Fault> {
     let jobs = v1::ListJobsRequest {
         all: true,
-        limit: MOST_JOBS,
+        limit: MAX_COUNTED_JOBS,
         ..v1::ListJobsRequest::default()
     };
     Ok(ScrapeData {

@@ -78,7 +78,7 @@ impl Core {
     }
 
     /// Enables elections, if this node may stand.
-    pub(crate) fn let_stand(&self) {
+    pub(crate) fn enable_elections(&self) {
         self.raft.runtime_config().elect(self.identity.is_settled());
     }
 
@@ -297,8 +297,8 @@ impl Core {
     /// Reserves capacity for `count` proposals, or fails.
     fn admit(&self, count: usize) -> Result<SemaphorePermit<'_>, Fault> {
         self.check_participation()?;
-        let many = u32::try_from(count).unwrap_or(u32::MAX);
-        self.in_flight.try_acquire_many(many).map_err(|_| {
+        let permit_count = u32::try_from(count).unwrap_or(u32::MAX);
+        self.in_flight.try_acquire_many(permit_count).map_err(|_| {
             Fault::new(
                 ErrorCode::ResourceExhausted,
                 format!(

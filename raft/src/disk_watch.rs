@@ -34,7 +34,7 @@ impl FreeSpace {
 
 /// Checks the free space now, then periodically and at every change of leader.
 pub(crate) async fn start(core: Arc<Core>) {
-    look(&core).await;
+    check_free_space(&core).await;
     drop(tokio::spawn(async move {
         let mut stop = core.stop.subscribe();
         let mut leadership = core.leadership.clone();
@@ -44,12 +44,12 @@ pub(crate) async fn start(core: Arc<Core>) {
                 () = tokio::time::sleep(core.config.disk_check_interval) => {}
                 Ok(()) = leadership.changed() => {}
             }
-            look(&core).await;
+            check_free_space(&core).await;
         }
     }));
 }
 
-async fn look(core: &Core) {
+async fn check_free_space(core: &Core) {
     let (node, room) = (core.config.node, &core.room);
     let disk = Arc::clone(&core.env.disk);
     let data_dir = core.config.data_dir.clone();

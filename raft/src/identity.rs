@@ -95,12 +95,12 @@ impl Identity {
                 )
                 .hint("start it with its own node id, or give this node an empty data directory"));
             }
-            if let (Some(found), Some(wanted)) = (binding.cluster, cluster)
-                && found != wanted
+            if let (Some(found), Some(configured)) = (binding.cluster, cluster)
+                && found != configured
             {
                 return Err(Fault::new(
                     ErrorCode::WrongCluster,
-                    format!("data directory {data_dir} belongs to cluster {found}, not to cluster {wanted}"),
+                    format!("data directory {data_dir} belongs to cluster {found}, not to cluster {configured}"),
                 )
                 .hint("start it with the cluster it belongs to, or give this node an empty data directory"));
             }

@@ -87,9 +87,16 @@ impl Watcher {
             let now = metrics.borrow_watched().clone();
             let committed = now.committed_membership_config.membership();
             let is_member = committed.get_node(&now.id).is_some();
-            let told = self.watched.peer_report.borrow_and_update().clone();
+            let reported = self.watched.peer_report.borrow_and_update().clone();
             let left = (was_member && !is_member) || self.watched.machine.is_retired(now.id);
-            self.publish(&now, if left { Participation::Removed } else { told });
+            self.publish(
+                &now,
+                if left {
+                    Participation::Removed
+                } else {
+                    reported
+                },
+            );
             was_member |= is_member;
             if now.running_state.is_err() {
                 return;

@@ -17,7 +17,7 @@ use crate::wire::{ForwardReply, ForwardRequest, MemberChange};
 
 /// The interval for polling whether a new node has caught up, which it learns from the leader's
 /// heartbeats.
-const CAUGHT_UP_ASKED_EVERY: Duration = Duration::from_millis(50);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One coordinator of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl Core {
             }
             self.identity.check(cluster, self.config.node.0)?;
             self.identity.adopt(cluster, JoinMode::Founding).await?;
-            self.let_stand();
+            self.enable_elections();
             if self
                 .raft
                 .is_initialized()
@@ -337,7 +337,7 @@ impl Core {
                     tracing::debug!(node, fault = %error.into_fault(), "it does not vote yet");
                 }
             }
-            tokio::time::sleep(CAUGHT_UP_ASKED_EVERY).await;
+            tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
         }
     }
 

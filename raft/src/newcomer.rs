@@ -75,7 +75,7 @@ impl Core {
         };
         if *self.applied.borrow() >= target {
             self.identity.settle().await?;
-            self.let_stand();
+            self.enable_elections();
         }
         Ok(())
     }

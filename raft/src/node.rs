@@ -350,11 +350,17 @@ impl<S: StateMachine> Node<S> {
     /// `DeadlineExceeded` after the membership timeout, or the error that stopped this node.
     pub async fn snapshot_now(&self) -> Result<(), Fault> {
         let core = &self.core;
-        let (LogPosition { index: wanted, .. }, _) = self.digest();
+        let (
+            LogPosition {
+                index: target_index,
+                ..
+            },
+            _,
+        ) = self.digest();
         let timeout = core.config.membership_timeout;
         let made = async {
             let mut metrics = core.raft.metrics();
-            while !covers(&core.raft, wanted) {
+            while !covers(&core.raft, target_index) {
                 // Trigger again after every change, because the engine ignores the request while an
                 // older snapshot is in progress.
                 let trigger = core.raft.trigger();

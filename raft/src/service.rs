@@ -86,7 +86,7 @@ impl RaftService {
         match policy {
             JoinPolicy::Arrives(arrival) if identity.cluster().is_none() => {
                 identity.adopt(cluster, arrival).await?;
-                self.core.let_stand();
+                self.core.enable_elections();
             }
             JoinPolicy::Refuses if identity.cluster().is_none() => {
                 // Nothing was done. A leader that restarted without its disk keeps getting requests

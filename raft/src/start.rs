@@ -99,7 +99,7 @@ async fn open(config: RaftConfig, env: Env, machine: Arc<dyn Machine>) -> Result
         started,
         receiving: tokio::sync::Mutex::new(()),
     };
-    core.let_stand();
+    core.enable_elections();
     let core = Arc::new(core);
     membership_watch::start(Arc::clone(&core));
     disk_watch::start(Arc::clone(&core)).await;

@@ -26,7 +26,7 @@ use crate::script::{Script, surely};
 use crate::trace;
 
 /// The maximum number of backups to restore. If there are more, a random sample is used.
-const MOST_RESTORES: usize = 8;
+const MAX_AUDIT_RESTORES: usize = 8;
 /// How long unreferenced objects may remain after all jobs have ended.
 const SWEEP_BOUND: Duration = Duration::from_secs(60);
 
@@ -64,7 +64,7 @@ impl<'a> Audit<'a> {
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         self.swept().await?;
         let mut backups = self.script.oracle.backups();
-        while backups.len() > MOST_RESTORES {
+        while backups.len() > MAX_AUDIT_RESTORES {
             backups.swap_remove(self.rng.random_range(0..backups.len()));
         }
         let chains: BTreeSet<(String, String)> = backups
@@ -319,10 +319,10 @@ impl<'a> Audit<'a> {
                     |(path, _)| named.contains(&format!("{path}/MANIFEST")),
                 )
             };
-            let nobodys = keys
+            let unreferenced = keys
                 .into_iter()
                 .filter(|key| !is_named(key) && !key.starts_with("metadata/"));
-            orphans.extend(nobodys.map(|key| format!("{store}/{key}")));
+            orphans.extend(unreferenced.map(|key| format!("{store}/{key}")));
         }
         Ok(orphans)
     }

@@ -163,8 +163,11 @@ impl Teller {
                     }
                 }
             }
-            let most = 2 * self.config.transfer_interval().as_micros() as u64;
-            tokio::time::sleep(Duration::from_micros(rng.random_range(1..=most))).await;
+            let max_delay_micros = 2 * self.config.transfer_interval().as_micros() as u64;
+            tokio::time::sleep(Duration::from_micros(
+                rng.random_range(1..=max_delay_micros),
+            ))
+            .await;
         }
     }
 

@@ -191,7 +191,7 @@ impl Config {
     /// Limits a member's data to a few parts. More parts would not exercise any new cases.
     pub(crate) fn with_few_parts(self) -> Self {
         let data = self.accounts * (self.ballast as u64 + ROW_OVERHEAD);
-        let least = data / MOST_PARTS;
+        let least = data / MAX_PARTS_PER_MEMBER;
         Self {
             part_size: self.part_size.max(least),
             span_size: self.span_size.max(least),
@@ -202,16 +202,16 @@ impl Config {
     /// Returns the mean time between two transfers on a member. A transfer costs three requests
     /// over the simulated network, whereas a commit in the model costs none.
     pub(crate) fn transfer_interval(&self) -> Duration {
-        TRANSFER_REST + 2 * self.commit_interval
+        TRANSFER_BASE_DELAY + 2 * self.commit_interval
     }
 }
 
 /// The maximum number of parts, and of spans, for the accounts of one member.
-const MOST_PARTS: u64 = 16;
+const MAX_PARTS_PER_MEMBER: u64 = 16;
 /// The approximate size of a row without its ballast, in bytes.
 const ROW_OVERHEAD: u64 = 40;
 /// The fixed part of a teller's delay between two transfers.
-const TRANSFER_REST: Duration = Duration::from_millis(60);
+const TRANSFER_BASE_DELAY: Duration = Duration::from_millis(60);
 
 impl Config {
     /// Returns the hosts of a locality: workers, members and tellers.
@@ -275,7 +275,7 @@ impl Config {
     }
 
     /// Returns all hosts outside `region`.
-    pub(crate) fn hosts_but(&self, region: &str) -> Vec<String> {
+    pub(crate) fn hosts_outside(&self, region: &str) -> Vec<String> {
         let others = self.regions.iter().filter(|other| **other != region);
         (1..=self.coordinators + self.spares)
             .map(coordinator)
@@ -416,7 +416,7 @@ impl Faults {
     }
 
     /// Whether the object store ever misbehaves.
-    pub(crate) fn of_the_store(self) -> bool {
+    pub(crate) fn affects_store(self) -> bool {
         self.store_rejections
             || self.store_lost_answers
             || self.store_delays

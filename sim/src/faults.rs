@@ -18,7 +18,7 @@ use kind::FaultKind;
 
 /// The maximum wall clock skew in either direction, in microseconds. It stays below the bound at
 /// which members reject positions in the future.
-const MOST_SKEW: i64 = 100_000;
+const MAX_CLOCK_SKEW: i64 = 100_000;
 /// The maximum duration of a cut or outage, in milliseconds.
 const LONGEST_OUTAGE: u64 = 9_000;
 /// The duration of a host's pause, in milliseconds. It is longer than a lease in the simulation,
@@ -112,7 +112,7 @@ impl FaultInjector {
             let kinds = self.kinds();
             if !kinds.is_empty() {
                 let kind = kinds[self.rng.random_range(0..kinds.len())];
-                self.strike(kind, now, &mut acts);
+                self.inject_fault(kind, now, &mut acts);
             }
         }
         acts
@@ -329,7 +329,7 @@ impl FaultInjector {
             (faults.one_way_partitions, FaultKind::OneWayPartition),
             (faults.isolations, FaultKind::Isolation),
             (faults.clock_skew, FaultKind::ClockSkew),
-            (faults.of_the_store(), FaultKind::Store),
+            (faults.affects_store(), FaultKind::Store),
             (faults.full_disks, FaultKind::FullDisk),
             (faults.slow_disks, FaultKind::SlowDisk),
             (faults.pauses, FaultKind::Pause),
@@ -352,7 +352,7 @@ impl FaultInjector {
         .collect()
     }
 
-    fn strike(&mut self, kind: FaultKind, now: Duration, acts: &mut Vec<FaultAction>) {
+    fn inject_fault(&mut self, kind: FaultKind, now: Duration, acts: &mut Vec<FaultAction>) {
         *self.injected.entry(kind.name()).or_default() += 1;
         match kind {
             FaultKind::SourceConnections => {
@@ -382,14 +382,14 @@ impl FaultInjector {
             FaultKind::SlowLink => {
                 let slowest = Duration::from_millis(self.rng.random_range(100..=800));
                 let (one, two) = self.pair();
-                self.spoil(one, two, now, acts, |from, to| {
+                self.degrade_link(one, two, now, acts, |from, to| {
                     FaultAction::Slow(from, to, slowest)
                 });
             }
             FaultKind::Loss => {
                 let lost = self.rng.random_range(5..=100);
                 let (one, two) = self.pair();
-                self.spoil(one, two, now, acts, |from, to| {
+                self.degrade_link(one, two, now, acts, |from, to| {
                     FaultAction::Lose(from, to, lost)
                 });
             }
@@ -451,7 +451,7 @@ impl FaultInjector {
                 let host = self.pick(&self.hosts.all.clone());
                 acts.push(FaultAction::Skew(
                     host,
-                    self.rng.random_range(-MOST_SKEW..=MOST_SKEW),
+                    self.rng.random_range(-MAX_CLOCK_SKEW..=MAX_CLOCK_SKEW),
                 ));
             }
             FaultKind::FullDisk => {
@@ -526,7 +526,7 @@ impl FaultInjector {
     }
 
     /// Degrades a link in both directions.
-    fn spoil(
+    fn degrade_link(
         &mut self,
         one: String,
         two: String,

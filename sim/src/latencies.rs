@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The largest value that the histograms distinguish: one hour.
-const MOST_MILLIS: u64 = 3_600_000;
+const MAX_TRACKED_MILLIS: u64 = 3_600_000;
 
 /// One histogram for each kind of operation, in milliseconds.
 #[derive(Debug, Clone, Default)]
@@ -15,10 +15,10 @@ impl Latencies {
     /// Records one duration.
     pub(crate) fn add(&mut self, what: &'static str, time: Duration) {
         let histogram = self.0.entry(what).or_insert_with(|| {
-            Histogram::new_with_bounds(1, MOST_MILLIS, 3).expect("the bounds are in order")
+            Histogram::new_with_bounds(1, MAX_TRACKED_MILLIS, 3).expect("the bounds are in order")
         });
-        let millis = u64::try_from(time.as_millis()).unwrap_or(MOST_MILLIS);
-        histogram.saturating_record(millis.clamp(1, MOST_MILLIS));
+        let millis = u64::try_from(time.as_millis()).unwrap_or(MAX_TRACKED_MILLIS);
+        histogram.saturating_record(millis.clamp(1, MAX_TRACKED_MILLIS));
     }
 
     /// Adds the samples of `other`.

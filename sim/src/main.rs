@@ -138,8 +138,8 @@ fn main() -> ExitCode {
         Command::Mutants { jobs } => mutants(jobs),
         Command::Regressions { jobs } => match seeds::in_file(REGRESSIONS) {
             Ok(seeds) => {
-                let orders = seeds.into_iter().map(RunSpec::plain).collect();
-                many(orders, jobs, false, Output::Text)
+                let specs = seeds.into_iter().map(RunSpec::plain).collect();
+                many(specs, jobs, false, Output::Text)
             }
             Err(failure) => fail(&failure),
         },
@@ -157,9 +157,9 @@ fn run(arguments: &RunArguments) -> ExitCode {
     match (arguments.seed, arguments.seeds) {
         (Some(seed), _) => one(RunSpec { seed, variant }, output),
         (None, Some(range)) => {
-            let orders = (range.first..=range.last).map(|seed| RunSpec { seed, variant });
+            let specs = (range.first..=range.last).map(|seed| RunSpec { seed, variant });
             many(
-                orders.collect(),
+                specs.collect(),
                 arguments.jobs,
                 arguments.keep_going,
                 output,
@@ -174,8 +174,8 @@ fn fail(failure: &Failure) -> ExitCode {
     ExitCode::from(failure.exit_code())
 }
 
-fn many(orders: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> ExitCode {
-    let failed = play(orders, jobs, keep_going, output);
+fn many(specs: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> ExitCode {
+    let failed = play(specs, jobs, keep_going, output);
     match failed.first() {
         None => ExitCode::SUCCESS,
         Some((_, code)) => ExitCode::from(*code),
@@ -183,10 +183,10 @@ fn many(orders: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> 
 }
 
 /// Runs seeds and prints their results. Returns the failed runs with their exit codes.
-fn play(orders: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> Vec<(RunSpec, u8)> {
+fn play(specs: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> Vec<(RunSpec, u8)> {
     let started = std::time::Instant::now();
     let mut totals = Totals::default();
-    let failed = seeds::run(orders, jobs, keep_going, &mut |summary| {
+    let failed = seeds::run(specs, jobs, keep_going, &mut |summary| {
         match output {
             Output::Json => println!("{}", summary.json()),
             _ => println!("{summary}"),
@@ -198,11 +198,11 @@ fn play(orders: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> 
         Output::Json => println!("{}", totals.json(took)),
         _ => println!("{totals}, {took:.1} s of real time"),
     }
-    for (order, code) in &failed {
+    for (spec, code) in &failed {
         eprintln!(
             "seed {} failed with exit code {code}; again: {}",
-            order.seed,
-            order.reproduction()
+            spec.seed,
+            spec.reproduction()
         );
     }
     failed
@@ -216,20 +216,18 @@ fn scenarios(first: u64, jobs: usize) -> ExitCode {
     let nothing_shown = Failure::harness("").exit_code();
     let mut left = Scenario::value_variants().to_vec();
     for seed in first..first.saturating_add(SCRIPT_SEEDS) {
-        let orders = left.iter().map(|scenario| RunSpec {
+        let specs = left.iter().map(|scenario| RunSpec {
             seed,
             variant: Variant {
                 scenario: Some(*scenario),
                 ..Variant::PLAIN
             },
         });
-        let failed = play(orders.collect(), jobs, true, Output::Text);
+        let failed = play(specs.collect(), jobs, true, Output::Text);
         if let Some((_, code)) = failed.iter().find(|(_, code)| *code != nothing_shown) {
             return ExitCode::from(*code);
         }
-        let again = failed
-            .iter()
-            .filter_map(|(order, _)| order.variant.scenario);
+        let again = failed.iter().filter_map(|(spec, _)| spec.variant.scenario);
         left = again.collect();
         if left.is_empty() {
             return ExitCode::SUCCESS;
@@ -247,11 +245,11 @@ fn caught(variant: Variant, jobs: usize) -> Vec<(RunSpec, u8)> {
     let nothing_shown = Failure::harness("").exit_code();
     let mut first = 1;
     loop {
-        let orders = (first..=MUTANT_SEEDS).map(|seed| RunSpec { seed, variant });
-        let failed = seeds::run(orders.collect(), jobs, false, &mut |_| {});
+        let specs = (first..=MUTANT_SEEDS).map(|seed| RunSpec { seed, variant });
+        let failed = seeds::run(specs.collect(), jobs, false, &mut |_| {});
         match failed.last() {
-            Some((order, code)) if *code == nothing_shown && variant.scenario.is_some() => {
-                first = order.seed.saturating_add(1);
+            Some((spec, code)) if *code == nothing_shown && variant.scenario.is_some() => {
+                first = spec.seed.saturating_add(1);
             }
             _ => return failed,
         }
@@ -273,10 +271,10 @@ fn mutants(jobs: usize) -> ExitCode {
         };
         let failed = caught(variant, jobs);
         match failed.first() {
-            Some((order, code)) if *code != Failure::harness("").exit_code() => {
+            Some((spec, code)) if *code != Failure::harness("").exit_code() => {
                 println!(
                     "mutant {name}: caught by seed {}, exit code {code}",
-                    order.seed
+                    spec.seed
                 );
             }
             Some((_, code)) => return ExitCode::from(*code),
@@ -295,11 +293,11 @@ const STACK_SIZE: usize = 64 * 1024 * 1024;
 
 /// Runs one seed in a fresh thread of this process, whose hash seeds, entropy and clocks are
 /// simulated.
-fn one(order: RunSpec, output: Output) -> ExitCode {
+fn one(spec: RunSpec, output: Output) -> ExitCode {
     let run = std::thread::Builder::new()
         .name("world".to_owned())
         .stack_size(STACK_SIZE)
-        .spawn(move || world_thread(order, output));
+        .spawn(move || world_thread(spec, output));
     let result = match run.map(std::thread::JoinHandle::join) {
         Ok(Ok(result)) => result,
         Ok(Err(_)) => Err(Failure::Crash("the world's thread panicked".to_owned())),
@@ -318,8 +316,8 @@ fn one(order: RunSpec, output: Output) -> ExitCode {
     }
 }
 
-fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
-    let seed = order.seed;
+fn world_thread(spec: RunSpec, output: Output) -> Result<Summary, Failure> {
+    let seed = spec.seed;
     libc_override::enter(seed);
     let traced = output == Output::Trace;
     // This fails only if a subscriber is already set, and none is.
@@ -327,7 +325,7 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
     if traced {
         trace::echo();
     }
-    let config = order.variant.config(seed);
+    let config = spec.variant.config(seed);
     if let Some(mutant) = config.mutant {
         fail_point::activate(&mutant.name());
     }
@@ -340,7 +338,7 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
     std::panic::set_hook(Box::new(move |panic| {
         let backtrace = std::backtrace::Backtrace::capture();
         let failure = Failure::Crash(format!("{panic}"));
-        report(order, &failure);
+        report(spec, &failure);
         eprintln!("{backtrace}");
         std::process::exit(i32::from(failure.exit_code()));
     }));
@@ -356,7 +354,7 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
         }
         Err(failure) => {
             trace::event("driver", format_args!("{failure}"));
-            report(order, &failure);
+            report(spec, &failure);
             Err(failure)
         }
     }
@@ -364,7 +362,7 @@ fn world_thread(order: RunSpec, output: Output) -> Result<Summary, Failure> {
 
 /// Prints the failure, the preceding events, the last known state and the command that reproduces
 /// it.
-fn report(order: RunSpec, failure: &Failure) {
+fn report(spec: RunSpec, failure: &Failure) {
     trace::flush();
     if !trace::is_echoed() {
         for line in trace::last() {
@@ -375,10 +373,10 @@ fn report(order: RunSpec, failure: &Failure) {
     for line in trace::standing() {
         eprintln!("{line}");
     }
-    let config = order.variant.config(order.seed);
+    let config = spec.variant.config(spec.seed);
     eprintln!(
         "\n{config}\n\nseed {}: {failure}\nagain: {}",
-        order.seed,
-        order.reproduction()
+        spec.seed,
+        spec.reproduction()
     );
 }

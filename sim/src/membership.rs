@@ -18,7 +18,7 @@ use crate::trace;
 /// The delay between two changes, in milliseconds.
 const PAUSE: std::ops::RangeInclusive<u64> = 2_000..=9_000;
 /// The minimum number of coordinators.
-const FEWEST: usize = 3;
+const MIN_COORDINATOR_COUNT: usize = 3;
 
 /// The operator that changes the set of coordinators.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl MembershipOperator {
             self.client.add_member(request).await?;
             *next += 1;
             self.progress.mark(mark);
-        } else if members.len() > FEWEST {
+        } else if members.len() > MIN_COORDINATOR_COUNT {
             trace::event("user", format_args!("registrar: remove {any}"));
             let request = v1::RemoveMemberRequest {
                 node: any,

@@ -17,7 +17,7 @@ use crate::stage::{RunProgress, Stage};
 use crate::trace;
 
 /// The number of unfinished jobs at which operators stop submitting.
-const MOST_UNFINISHED: usize = 5;
+const MAX_UNFINISHED_JOBS: usize = 5;
 /// The interval between two polls of the job list.
 const LOOK_INTERVAL: Duration = Duration::from_millis(700);
 
@@ -58,16 +58,16 @@ impl Operator {
                 continue;
             }
             let result = match dice {
-                0..40 if unfinished < MOST_UNFINISHED => self.backup(&mut rng, number).await,
+                0..40 if unfinished < MAX_UNFINISHED_JOBS => self.backup(&mut rng, number).await,
                 // These scripts need a compaction or an expiry.
                 40..90 if merges => self.compact(number).await,
-                40..62 if script == Some(Scenario::Expiry) && unfinished < MOST_UNFINISHED => {
+                40..62 if script == Some(Scenario::Expiry) && unfinished < MAX_UNFINISHED_JOBS => {
                     self.expire(&mut rng, number).await
                 }
-                40..52 if unfinished < MOST_UNFINISHED => self.restore(&mut rng, number).await,
-                52..58 if unfinished < MOST_UNFINISHED => self.verify(number).await,
-                58..62 if unfinished < MOST_UNFINISHED => self.expire(&mut rng, number).await,
-                62..72 if self.config.compactions && unfinished < MOST_UNFINISHED => {
+                40..52 if unfinished < MAX_UNFINISHED_JOBS => self.restore(&mut rng, number).await,
+                52..58 if unfinished < MAX_UNFINISHED_JOBS => self.verify(number).await,
+                58..62 if unfinished < MAX_UNFINISHED_JOBS => self.expire(&mut rng, number).await,
+                62..72 if self.config.compactions && unfinished < MAX_UNFINISHED_JOBS => {
                     self.compact(number).await
                 }
                 _ => self.control(&mut rng).await,

@@ -238,7 +238,7 @@ impl Scenario {
             Self::RegionCut => {
                 let cut = config.regions[0];
                 let inside: Vec<_> = config.hosts_of(cut);
-                for other in config.hosts_but(cut) {
+                for other in config.hosts_outside(cut) {
                     for one in &inside {
                         for (from, to) in [(one, &other), (&other, one)] {
                             let (from, to) = (from.clone(), to.clone());

@@ -63,16 +63,16 @@ impl ScheduleOperator {
 
     /// Runs until the faults end. Schedules that do not exist by then are not created.
     pub(crate) async fn work(mut self) -> Result<(), Failure> {
-        let mut wanted = vec![(SOURCE, TIMETABLE)];
+        let mut to_create = vec![(SOURCE, TIMETABLE)];
         if self.config.log_source {
-            wanted.push((LOG_SOURCE, LOG_TIMETABLE));
+            to_create.push((LOG_SOURCE, LOG_TIMETABLE));
         }
         while self.progress.stage() == Stage::Chaos {
-            let done = match wanted.last() {
+            let done = match to_create.last() {
                 Some((source, into)) => {
                     let made = self.create(source, into).await;
                     if made.is_ok() {
-                        wanted.pop();
+                        to_create.pop();
                     }
                     made
                 }

@@ -310,14 +310,14 @@ impl Script {
         loop {
             self.progress
                 .doing(format!("unfinished: {}", self.oracle.unfinished()));
-            let looked = operator.look().await?;
+            let polled = operator.look().await?;
             let unfinished: Vec<_> = self
                 .oracle
                 .jobs()
                 .into_iter()
                 .filter(|job| !is_terminal(job))
                 .collect();
-            if looked.is_ok() && unfinished.is_empty() {
+            if polled.is_ok() && unfinished.is_empty() {
                 return Ok(());
             }
             for job in unfinished.iter().filter(|job| job.state == "paused") {
@@ -423,8 +423,8 @@ where
             Ok(answer) => return Ok(answer),
             Err(fault) => {
                 judge(&fault)?;
-                let passing = fault.is_retryable() || fault.code == ErrorCode::Unknown;
-                if !passing || attempt == ATTEMPTS {
+                let is_transient = fault.is_retryable() || fault.code == ErrorCode::Unknown;
+                if !is_transient || attempt == ATTEMPTS {
                     return Err(Failure::Liveness(format!(
                         "L1: a request fails although nothing else does: {fault}"
                     )));

@@ -13,7 +13,7 @@ use crate::variant::Variant;
 
 /// The real time after which a seed is considered stuck. It is many times the duration of the
 /// slowest seed in a debug build.
-const MOST_TIME: Duration = Duration::from_secs(900);
+const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A range of seeds: `7` or `1..=500`.
@@ -155,11 +155,11 @@ fn finished(running: &mut RunProcess) -> Option<Result<Summary, u8>> {
     let harness = Failure::harness("").exit_code();
     let seed = running.order.seed;
     match running.child.try_wait() {
-        Ok(None) if running.started.elapsed() < MOST_TIME => return None,
+        Ok(None) if running.started.elapsed() < SEED_TIME_LIMIT => return None,
         Ok(None) => {
             let _ = running.child.kill();
             let _ = running.child.wait();
-            eprintln!("seed {seed} takes more than {MOST_TIME:?}: wedged");
+            eprintln!("seed {seed} takes more than {SEED_TIME_LIMIT:?}: wedged");
             return Some(Err(harness));
         }
         Ok(Some(_)) => {}

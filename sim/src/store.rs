@@ -33,7 +33,7 @@ const STOP_DRAIN: Duration = Duration::from_secs(10);
 const HOLD: Duration = Duration::from_secs(13);
 
 /// The maximum number of damaged reads of one object in a run. Readers make three attempts.
-const MOST_DAMAGES: u32 = 2;
+const MAX_DAMAGED_READS: u32 = 2;
 
 /// How the store misbehaves.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -270,7 +270,7 @@ impl StoreState {
     fn may_damage(&mut self, path: &str) -> bool {
         let count = self.damages.entry(path.to_owned()).or_default();
         *count += 1;
-        *count <= MOST_DAMAGES
+        *count <= MAX_DAMAGED_READS
     }
 
     /// Draws the fault for a request or a response chunk. Returns it with the name of its class.

@@ -304,7 +304,7 @@ impl World<'_> {
 
     /// Advances time until the run is over.
     fn drive(&mut self) -> Result<(), Failure> {
-        let mut next_look = Duration::ZERO;
+        let mut next_check = Duration::ZERO;
         let mut stage = Stage::Start;
         loop {
             let now = self.sim.elapsed();
@@ -318,8 +318,8 @@ impl World<'_> {
             let now = self.sim.elapsed();
             libc_override::set_elapsed(now);
             self.sim_store.arrive(now);
-            if now >= next_look {
-                next_look = now + LOOK_INTERVAL;
+            if now >= next_check {
+                next_check = now + LOOK_INTERVAL;
                 self.look()?;
             }
             if self.progress.stage() != stage {
@@ -439,7 +439,7 @@ impl World<'_> {
         for act in acts {
             self.perform(act);
         }
-        self.strike_at_moments();
+        self.inject_triggered_faults();
         if over {
             self.progress.enter(Stage::Heal);
         }

@@ -61,7 +61,7 @@ impl SqlConsole {
     pub fn new(api: Arc<dyn ControlApi>, env: Env, source: &str) -> Self {
         let (sender, ended_jobs) = mpsc::channel(ENDED_JOBS);
         Self {
-            executor: Executor::new(api, env).telling_of_jobs(sender),
+            executor: Executor::new(api, env).with_ended_jobs(sender),
             session: SqlSession::new("holdfast", source),
             ended_jobs,
         }

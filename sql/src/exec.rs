@@ -90,7 +90,7 @@ impl Executor {
 
     /// Sends each job that a statement waited for to `ended_jobs`. The channel must have capacity
     /// for one job.
-    pub(crate) fn telling_of_jobs(self, ended_jobs: mpsc::Sender<v1::Job>) -> Self {
+    pub(crate) fn with_ended_jobs(self, ended_jobs: mpsc::Sender<v1::Job>) -> Self {
         Self {
             ended_jobs: Some(ended_jobs),
             ..self

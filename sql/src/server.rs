@@ -38,7 +38,7 @@ use wire::Wire;
 const STARTUP: Duration = Duration::from_secs(10);
 /// The number of connections allowed beyond the session limit. They last long enough to be rejected
 /// or to request a cancellation.
-const BEYOND: usize = 16;
+const EXTRA_CONNECTIONS: usize = 16;
 /// How long sessions may take to end at shutdown.
 const GRACE: Duration = Duration::from_millis(500);
 /// The pause between accept attempts when file descriptors are exhausted.
@@ -162,7 +162,7 @@ impl SqlServer {
             sessions: Arc::new(Semaphore::new(max_sessions)),
             closing: closing.clone(),
         });
-        let connections = Arc::new(Semaphore::new(max_sessions + BEYOND));
+        let connections = Arc::new(Semaphore::new(max_sessions + EXTRA_CONNECTIONS));
         let accepting = tokio::spawn(accept(listener, shared, connections));
         Ok(Self {
             address,

@@ -59,9 +59,9 @@ pub struct Cluster {
 }
 
 /// A generous timeout for any step of these tests.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 /// A generous timeout for a whole job.
-const JOB_PATIENCE: Duration = Duration::from_secs(400);
+const JOB_TIMEOUT: Duration = Duration::from_secs(400);
 
 impl Cluster {
     /// Starts and initialises a cluster, and registers its members as the source `bank`.
@@ -432,7 +432,7 @@ impl Cluster {
     /// # Panics
     /// If the job ends or the timeout expires first.
     pub async fn until(&self, job: u64, what: &str, done: impl Fn(&v1::Job) -> bool) -> v1::Job {
-        let deadline = Instant::now() + JOB_PATIENCE;
+        let deadline = Instant::now() + JOB_TIMEOUT;
         let mut last = None;
         while Instant::now() < deadline {
             let Ok(Ok(mut stream)) =
@@ -539,7 +539,7 @@ where
     A: FnMut() -> F,
     F: Future<Output = Option<T>>,
 {
-    within(PATIENCE, what, attempt).await
+    within(STEP_TIMEOUT, what, attempt).await
 }
 
 /// Retries `attempt` until it returns a value, with a custom timeout for slow operations.

@@ -26,8 +26,8 @@ impl SmallDisk {
         for size in sizes {
             match Self::mount(size) {
                 Ok(disk) => disks.push(disk),
-                Err(refusal) => {
-                    left_out(&refusal, std::env::var_os("CI").is_some());
+                Err(reason) => {
+                    left_out(&reason, std::env::var_os("CI").is_some());
                     return None;
                 }
             }
@@ -90,11 +90,11 @@ impl SmallDisk {
 }
 
 /// Reports that a test is skipped, or fails it in CI.
-fn left_out(refusal: &str, in_ci: bool) {
+fn left_out(reason: &str, in_ci: bool) {
     let needs = "this test mounts small tmpfs file systems: it needs root with CAP_SYS_ADMIN (a container must be started with \
                  `--cap-add SYS_ADMIN`, or `--privileged`)";
-    assert!(!in_ci, "not tested: {refusal}; {needs}");
-    eprintln!("not tested: {refusal}; {needs}");
+    assert!(!in_ci, "not tested: {reason}; {needs}");
+    eprintln!("not tested: {reason}; {needs}");
 }
 
 impl Drop for SmallDisk {

@@ -65,8 +65,8 @@ fn one_command_without_a_cluster() {
     server.psql("shop", "DROP TABLE orders CASCADE");
     let output = types(&restore);
     ok(&output);
-    let told = "restored:  shop.public.orders: 50 rows\nas of:     20";
-    assert!(output.stdout.contains(told), "{}", output.stdout);
+    let expected = "restored:  shop.public.orders: 50 rows\nas of:     20";
+    assert!(output.stdout.contains(expected), "{}", output.stdout);
     let keys =
         "SELECT count(*) FROM pg_constraint WHERE conrelid = 'lines'::regclass AND contype = 'f'";
     assert_eq!(server.psql("shop", keys), "0");

@@ -32,7 +32,7 @@ const MEMBER_DISK: usize = 96 * MIB;
 const COLLECTION_DISK: usize = 32 * MIB;
 
 /// Watches a job until it waits for disk space, and checks that it names the full party.
-async fn waits_for_room(cluster: &Cluster, job: u64, party: &str, full: &str) {
+async fn waits_for_disk_space(cluster: &Cluster, job: u64, party: &str, full: &str) {
     let waiting = cluster
         .until(job, "waiting for room", |job| !job.waits.is_empty())
         .await;
@@ -65,7 +65,7 @@ async fn a_full_disk_is_named_and_passes_on_coordinator_store_and_member() {
     // A job waits for a full store, leaves nothing half-written, and resumes where it stopped.
     collection.fill_up_to(3 * MIB);
     let job = cluster.backup(false, false).await;
-    waits_for_room(&cluster, job, "store", "the store is full").await;
+    waits_for_disk_space(&cluster, job, "store", "the store is full").await;
     let found = run(&[
         "--json",
         "backups",
@@ -82,7 +82,7 @@ async fn a_full_disk_is_named_and_passes_on_coordinator_store_and_member() {
     // A restore likewise waits for a full member.
     member.fill_up_to(18 * MIB);
     let job = cluster.restore(&backup.as_of, "copy").await;
-    waits_for_room(&cluster, job, "member", "the member's disk").await;
+    waits_for_disk_space(&cluster, job, "member", "the member's disk").await;
     member.free();
     cluster.succeeded(job).await;
     accounts.assert_restored("copy", &backup.as_of).await;

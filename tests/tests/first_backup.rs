@@ -89,16 +89,16 @@ fn a_backup_takes_one_line_and_says_how_it_is_restored() {
     server.psql("postgres", "DROP DATABASE shop_restored");
     server.psql("shop", "UPDATE names SET name = 'later'");
     let output = shell.succeeds(&format!("holdfast --json backup {address} INTO ./shop"));
-    let told = output.json();
-    assert_eq!(told["backup_type"], "full");
-    assert!(told["stored_bytes"].as_u64() > Some(0), "{told}");
-    assert!(told["seconds"].as_f64() > Some(0.0), "{told}");
-    let location = told["location"].as_str().expect("a directory");
+    let reported = output.json();
+    assert_eq!(reported["backup_type"], "full");
+    assert!(reported["stored_bytes"].as_u64() > Some(0), "{reported}");
+    assert!(reported["seconds"].as_f64() > Some(0.0), "{reported}");
+    let location = reported["location"].as_str().expect("a directory");
     assert!(
         location.ends_with("/shop") && location.contains("/my backups "),
         "{location}"
     );
-    let command = told["restore_command"].as_str().expect("a command");
+    let command = reported["restore_command"].as_str().expect("a command");
     assert!(command.contains(" --subdir "), "{command}");
     shell.succeeds(command);
     assert_eq!(name_in(&server, "shop_restored"), "later");
@@ -113,10 +113,16 @@ fn an_incremental_needs_a_chain_and_finds_the_one_that_there_is() {
     shell.succeeds(&full);
     shell.fails(&incremental, 4, &["taken without --start-chain", &start]);
     shell.succeeds(&start);
-    let told = shell.succeeds(&full).stderr;
-    assert!(told.contains("SELECT pg_drop_replication_slot("), "{told}");
-    let told = shell.succeeds(&incremental).stderr;
-    assert!(told.contains("this one continues the chain"), "{told}");
+    let reported = shell.succeeds(&full).stderr;
+    assert!(
+        reported.contains("SELECT pg_drop_replication_slot("),
+        "{reported}"
+    );
+    let reported = shell.succeeds(&incremental).stderr;
+    assert!(
+        reported.contains("this one continues the chain"),
+        "{reported}"
+    );
 }
 
 #[test]
@@ -212,8 +218,8 @@ fn several_databases_are_named_with_the_command_for_each() {
     let shell = Shell::new();
     let address = server.dsn("shop");
     let output = shell.succeeds(&format!("holdfast backup --source {address} INTO ./all"));
-    let told = "3 databases: bank, postgres, shop; only one: --database shop";
-    assert!(output.stderr.contains(told), "{}", output.stderr);
+    let reported = "3 databases: bank, postgres, shop; only one: --database shop";
+    assert!(output.stderr.contains(reported), "{}", output.stderr);
 
     let other = server_with(&[]);
     let restore = format!("holdfast restore ./all --to {}", other.dsn("copy"));
@@ -293,8 +299,8 @@ fn addresses_are_typed_as_for_psql() {
     // No database has the role's name.
     server.psql("postgres", "CREATE ROLE ann SUPERUSER LOGIN");
     let output = shell.succeeds("holdfast backup \"service=west user=ann\" INTO ./all");
-    let told = "3 databases: postgres, shop, x";
-    assert!(output.stderr.contains(told), "{}", output.stderr);
+    let reported = "3 databases: postgres, shop, x";
+    assert!(output.stderr.contains(reported), "{}", output.stderr);
 }
 
 /// Any user of a machine can list its processes.
@@ -304,8 +310,8 @@ fn a_password_in_the_command_is_pointed_out_and_not_repeated() {
     let (shell, port) = (Shell::new(), server.port());
     let address = format!("postgres://postgres:s3cret@localhost:{port}/shop");
     let output = shell.succeeds(&format!("holdfast backup {address} INTO ./shop"));
-    let told = "keep it in PGPASSWORD or ~/.pgpass";
-    assert!(output.stderr.contains(told), "{}", output.stderr);
+    let reported = "keep it in PGPASSWORD or ~/.pgpass";
+    assert!(output.stderr.contains(reported), "{}", output.stderr);
     assert!(!format!("{output:?}").contains("s3cret"), "{output:?}");
 }
 
@@ -317,12 +323,12 @@ fn start_backup(shell: &Shell, address: &str, name: &str, more: &[&str]) -> Proc
     let words = words.iter().chain(&["--streams", "1"]).chain(more);
     let words = words.map(|word| (*word).to_owned()).collect();
     let process = Process::start(name, shell.0.path(), words);
-    says(&process, "transferring");
+    wait_for_output(&process, "transferring");
     process
 }
 
 /// Waits until a command's output contains `words`.
-fn says(process: &Process, words: &str) {
+fn wait_for_output(process: &Process, words: &str) {
     let begun = Instant::now();
     while !process.log().contains(words) {
         let log = process.log_tail();
@@ -346,22 +352,22 @@ fn a_server_that_goes_away_is_waited_for_as_long_as_one_likes() {
 
     let mut whole = start_backup(&shell, &address, "whole", &[]);
     server.kill();
-    says(&whole, "waiting: member server since 20");
+    wait_for_output(&whole, "waiting: member server since 20");
     server.launch();
     assert_eq!(whole.wait(PATIENCE), 0, "{}", whole.log_tail());
 
     let limit = ["--give-up-after", "1s"];
     let mut limited = start_backup(&shell, &address, "limited", &limit);
     server.kill();
-    says(&limited, "(waited for member server since 20");
+    wait_for_output(&limited, "(waited for member server since 20");
     server.launch();
     assert_eq!(limited.wait(PATIENCE), 1, "{}", limited.log_tail());
 
     let mut ended = start_backup(&shell, &address, "ended", &[]);
     server.kill();
-    says(&ended, "waiting: member server since 20");
+    wait_for_output(&ended, "waiting: member server since 20");
     press_ctrl_c(&ended);
-    says(&ended, "waiting for the server to let go");
+    wait_for_output(&ended, "waiting for the server to let go");
     press_ctrl_c(&ended);
     assert_eq!(ended.wait(PATIENCE), 130, "{}", ended.log_tail());
 

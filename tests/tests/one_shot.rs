@@ -379,21 +379,22 @@ fn authorities_of_the_system_and_the_manuals_certificates_are_enough() {
         .into_iter()
         .enumerate()
     {
-        let (succeeded, said) = backup("localhost", parameters, "root.crt", &number.to_string());
-        assert!(succeeded, "{parameters}: {said}");
+        let (succeeded, messages) =
+            backup("localhost", parameters, "root.crt", &number.to_string());
+        assert!(succeeded, "{parameters}: {messages}");
     }
-    let (succeeded, said) = backup("127.0.0.1", "sslmode=verify-full", "root.crt", "refused");
+    let (succeeded, messages) = backup("127.0.0.1", "sslmode=verify-full", "root.crt", "refused");
     assert!(
-        !succeeded && said.contains("not trusted"),
-        "another name: {said}"
+        !succeeded && messages.contains("not trusted"),
+        "another name: {messages}"
     );
     // Our own sessions accept a certificate as text, but pg_dump does not.
     let text: String = (read("root.crt").iter())
         .map(|byte| format!("%{byte:02x}"))
         .collect();
     let parameters = format!("sslmode=verify-full&sslrootcert={text}");
-    let (succeeded, said) = backup("localhost", &parameters, "root.crt", "refused");
-    assert!(!succeeded && said.contains("from files"), "{said}");
+    let (succeeded, messages) = backup("localhost", &parameters, "root.crt", "refused");
+    assert!(!succeeded && messages.contains("from files"), "{messages}");
 }
 
 #[test]

@@ -27,13 +27,13 @@ const SHAPE: Shape = Shape {
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The read rate of the archive's source, in bytes per second. It makes that backup last while most
 /// processes are replaced.
-const SLOWLY: u64 = 150 << 10;
+const ARCHIVE_RATE: u64 = 150 << 10;
 /// The read rate in CI, which has less time.
-const LESS_SLOWLY: u64 = 768 << 10;
+const ARCHIVE_RATE_IN_CI: u64 = 768 << 10;
 /// The number of transfers written between two backups.
 const TRANSFERS: u64 = 100;
 /// The number of log entries by which a coordinator may lag behind the leader.
-const NEAR: u64 = 100;
+const MAX_LOG_LAG: u64 = 100;
 
 struct World {
     cluster: Cluster,
@@ -140,7 +140,7 @@ impl World {
             let leader = status.coordinators.iter().find(|it| it.leader)?;
             // The leader's index is unknown until the leader responds.
             let index = leader.matched_index;
-            (index > 0 && status.applied_index + NEAR >= index).then_some(())
+            (index > 0 && status.applied_index + MAX_LOG_LAG >= index).then_some(())
         })
         .await;
     }
@@ -241,7 +241,11 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     let released = std::env::var_os("HOLDFAST_RELEASED_BIN").map(PathBuf::from);
     let is_upgrade = released.is_some();
     let before = released.unwrap_or_else(|| today.clone());
-    let rate = if is_upgrade { SLOWLY } else { LESS_SLOWLY };
+    let rate = if is_upgrade {
+        ARCHIVE_RATE
+    } else {
+        ARCHIVE_RATE_IN_CI
+    };
     let mut world = World::start(&before, rate).await;
     world.write_and_back_up().await;
     let archive = world.begin_archive().await;

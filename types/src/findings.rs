@@ -21,7 +21,7 @@ impl Findings {
     pub const MOST_NAMED: usize = 10;
     /// The maximum length of a description in bytes. Longer ones are truncated, because jobs store
     /// them.
-    const LONGEST: usize = 600;
+    const MAX_DESCRIPTION_BYTES: usize = 600;
 
     /// Returns whether there are no findings.
     #[must_use]
@@ -43,7 +43,7 @@ impl Findings {
 
     fn name(&mut self, what: &str) {
         if self.named.len() < Self::MOST_NAMED {
-            let kept = what.floor_char_boundary(Self::LONGEST.min(what.len()));
+            let kept = what.floor_char_boundary(Self::MAX_DESCRIPTION_BYTES.min(what.len()));
             (self.named).push(what.get(..kept).unwrap_or_default().to_owned());
         }
     }

@@ -140,7 +140,7 @@ impl JobSpec {
 
 impl Exclusions {
     /// The maximum number of patterns of each kind.
-    const MOST: usize = 1000;
+    const MAX_EXCLUSION_PATTERNS: usize = 1000;
 
     /// Returns whether nothing is excluded.
     #[must_use]
@@ -155,8 +155,11 @@ impl Exclusions {
     /// are too many patterns.
     pub fn read(&self) -> Result<ExclusionPatterns, Fault> {
         let read = |list: &[String], parts: usize, what: &str| {
-            if list.len() > Self::MOST {
-                let many = format!("more than {} patterns of {what}", Self::MOST);
+            if list.len() > Self::MAX_EXCLUSION_PATTERNS {
+                let many = format!(
+                    "more than {} patterns of {what}",
+                    Self::MAX_EXCLUSION_PATTERNS
+                );
                 return Err(Fault::new(ErrorCode::InvalidArgument, many));
             }
             let mut patterns = Vec::new();

@@ -10,7 +10,7 @@ const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 /// The maximum age, about a century. Anything longer is a mistake.
-const LONGEST: Millis = Millis(36_500 * DAY);
+const MAX_RETENTION_AGE: Millis = Millis(36_500 * DAY);
 
 /// The retention of a schedule's chains. A chain is removed only if every configured rule allows
 /// it.
@@ -84,7 +84,9 @@ impl Age {
             _ => return Ok(None),
         };
         let age = number.checked_mul(unit).map(Millis);
-        Ok(age.filter(|age| age.0 > 0 && *age <= LONGEST).map(Self))
+        Ok(age
+            .filter(|age| age.0 > 0 && *age <= MAX_RETENTION_AGE)
+            .map(Self))
     }
 }
 

@@ -4,13 +4,13 @@ use crate::source::TableName;
 use crate::spec::RestoreSpec;
 
 /// The maximum length of a PostgreSQL name, in bytes.
-const LONGEST: usize = 63;
+const MAX_IDENTIFIER_BYTES: usize = 63;
 
 /// Appends a suffix to a name, truncating the name if the result would be too long for PostgreSQL.
 #[must_use]
 pub fn with_ending(name: &str, ending: &str) -> String {
-    let room = LONGEST.saturating_sub(ending.len());
-    format!("{}{ending}", &name[..name.floor_char_boundary(room)])
+    let max_len = MAX_IDENTIFIER_BYTES.saturating_sub(ending.len());
+    format!("{}{ending}", &name[..name.floor_char_boundary(max_len)])
 }
 
 impl TableName {

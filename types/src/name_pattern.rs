@@ -28,9 +28,9 @@ enum Symbol {
 
 impl NamePattern {
     /// The maximum number of parts in a pattern.
-    const MOST_PARTS: usize = 3;
+    const MAX_PATTERN_PARTS: usize = 3;
     /// The maximum length of a pattern, in bytes.
-    const LONGEST: usize = 1024;
+    const MAX_PATTERN_BYTES: usize = 1024;
 
     /// Returns the number of parts.
     #[must_use]
@@ -83,7 +83,7 @@ impl FromStr for NamePattern {
             let what = format!("\"{}\" is no pattern of names: {why}", shown.escape_debug());
             Err(Fault::new(ErrorCode::InvalidArgument, what).hint(hint))
         };
-        if text.len() > Self::LONGEST || text.chars().any(char::is_control) {
+        if text.len() > Self::MAX_PATTERN_BYTES || text.chars().any(char::is_control) {
             return wrong("it is too long, or has control characters", "write a name");
         }
         let mut parts = vec![Vec::new()];
@@ -130,7 +130,7 @@ impl FromStr for NamePattern {
                 "close it, or write \"\" for a quote",
             );
         }
-        if parts.iter().any(Vec::is_empty) || parts.len() > Self::MOST_PARTS {
+        if parts.iter().any(Vec::is_empty) || parts.len() > Self::MAX_PATTERN_PARTS {
             return wrong(
                 "it has an empty part, or more than three",
                 "write name, schema.name or database.schema.name; a name with a dot goes in double quotes",

@@ -78,9 +78,9 @@ pub struct MissingObjects(pub BTreeMap<String, String>);
 impl MissingObjects {
     /// The maximum size of a definition in bytes. The ledger stores it until the manifest is
     /// written.
-    const LONGEST: usize = 16 << 10;
+    const MAX_DEFINITION_BYTES: usize = 16 << 10;
     /// The maximum size of one reason in bytes.
-    const LONGEST_REASON: usize = 600;
+    const MAX_REASON_BYTES: usize = 600;
 
     /// Encodes the list as the database's definition in the manifest, with a zero byte before each
     /// name and each reason. It is empty if nothing is missing. Long reasons are truncated, and
@@ -89,8 +89,8 @@ impl MissingObjects {
     pub fn definition(&self) -> Vec<u8> {
         let mut definition = Vec::new();
         for (name, why) in &self.0 {
-            let (why, _) = why.split_at(why.floor_char_boundary(Self::LONGEST_REASON));
-            if definition.len() + name.len() + why.len() + 2 > Self::LONGEST {
+            let (why, _) = why.split_at(why.floor_char_boundary(Self::MAX_REASON_BYTES));
+            if definition.len() + name.len() + why.len() + 2 > Self::MAX_DEFINITION_BYTES {
                 break;
             }
             // A server's names and messages are zero-terminated, so they contain no zero byte.

@@ -39,11 +39,11 @@ pub(crate) const FENCE_MARGIN: Duration = Duration::from_millis(100);
 
 /// The first backoff after every known coordinator has failed. It is short, because usually an
 /// election is in progress.
-pub(crate) const RECONNECT_FIRST: Duration = Duration::from_millis(200);
+pub(crate) const FIRST_RECONNECT_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The maximum backoff between two rounds over the coordinators. An idle job costs more than a few
 /// SYNs.
-pub(crate) const RECONNECT_MOST: Duration = Duration::from_millis(500);
+pub(crate) const MAX_RECONNECT_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The number of redirects followed without a pause. Two coordinators that name each other must not
 /// make a worker spin.
@@ -61,7 +61,7 @@ pub(crate) const SILENT_HEARTBEATS: u32 = 3;
 
 /// The minimum heartbeat interval and lease duration. A garbled Welcome must not make a worker spin
 /// or stop.
-pub(crate) const HEARTBEAT_LEAST: Duration = Duration::from_millis(50);
+pub(crate) const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The number of unacknowledged heartbeats that are tracked. Older ones no longer extend the fence,
 /// which is safe.
@@ -133,7 +133,7 @@ pub(crate) const LOGGED_DEADLINE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The maximum stored size of an object that a source writes itself: the largest part plus one row
 /// of maximum size. The object stays in memory until it is uploaded.
-pub(crate) const LOGGED_OBJECT_MOST: u64 = PART_MOST + (1 << 30) + (64 << 20);
+pub(crate) const MAX_LOGGED_OBJECT_BYTES: u64 = MAX_WORKER_PART_BYTES + (1 << 30) + (64 << 20);
 
 /// The maximum bytes of settled relations in one report. This is well below the leader's limit,
 /// even with a checkpoint's objects.
@@ -150,10 +150,10 @@ pub(crate) const KEYS_AHEAD: usize = 8;
 pub(crate) const MERGE_BATCH: u64 = 1 << 20;
 
 /// The minimum part size that a worker accepts from a specification, in logical bytes.
-pub(crate) const PART_LEAST: u64 = 1 << 10;
+pub(crate) const MIN_WORKER_PART_BYTES: u64 = 1 << 10;
 /// The maximum part size, in logical bytes. Parts are held in memory. The minimum is
-/// [`PART_LEAST`].
-pub(crate) const PART_MOST: u64 = 256 << 20;
+/// [`MIN_WORKER_PART_BYTES`].
+pub(crate) const MAX_WORKER_PART_BYTES: u64 = 256 << 20;
 
 /// The logical bytes of rows per `load` call of a restore, well below the message size limit.
 pub(crate) const LOAD_BATCH: u64 = 2 << 20;
@@ -198,4 +198,4 @@ const _: () = assert!(holdfast_source::PLANNED_BYTES < holdfast_proto::MAX_MESSA
 const _: () = assert!(PLAN_BATCH_BYTES * 4 <= holdfast_proto::MAX_MESSAGE_SIZE);
 const _: () = assert!(LOAD_BATCH as usize * 4 <= holdfast_proto::MAX_MESSAGE_SIZE);
 const _: () = assert!(TICK.as_millis() < FENCE_MARGIN.as_millis());
-const _: () = assert!(RECONNECT_FIRST.as_millis() <= 500);
+const _: () = assert!(FIRST_RECONNECT_BACKOFF.as_millis() <= 500);

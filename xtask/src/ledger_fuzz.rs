@@ -45,7 +45,7 @@ const AS_BUILT: Build = Build {
 
 /// The distance between the first seeds of two processes. It exceeds the number that any process
 /// uses.
-const APART: u64 = 1_000_000_000;
+const SEED_STRIDE: u64 = 1_000_000_000;
 
 fn command(root: &Path, build: Build) -> Command {
     let mut command = Command::new(env!("CARGO"));
@@ -80,7 +80,7 @@ fn play(build: Build, arguments: &LedgerFuzzArguments) -> Result<()> {
     let jobs = arguments.jobs.max(1);
     let mut running = Vec::new();
     for job in 0..jobs {
-        let seed = arguments.seed.saturating_add(job * APART);
+        let seed = arguments.seed.saturating_add(job * SEED_STRIDE);
         let child = command(&root, build)
             .args(["--", "--nocapture"])
             .env(

@@ -92,9 +92,9 @@ pub(crate) fn install_one(root: &Path, name: &str, program: &str, package: &str)
 
 /// Returns whether `what` was installed from the current pin file.
 fn is_current(root: &Path, what: &str, pin: &str) -> Result<bool> {
-    let wanted = fs::read(root.join(PINS).join(pin))?;
+    let expected = fs::read(root.join(PINS).join(pin))?;
     let found = fs::read(root.join(SERVERS).join(what).join("pinned"));
-    Ok(found.is_ok_and(|found| found == wanted))
+    Ok(found.is_ok_and(|found| found == expected))
 }
 
 fn make_current(root: &Path, what: &str, pin: &str) -> Result<()> {

@@ -7,7 +7,7 @@ use holdfast_postgres::hold::PREFIX;
 use holdfast_types::{ErrorCode, Fault, JobState};
 
 use self::restore_line::RestoreLine;
-use super::{place_of, shown, table_in, tell_time, typed_collection, wire_target};
+use super::{place_of, print_resolved_time, shown, table_in, typed_collection, wire_target};
 use crate::args::{
     AppendTo, BackupArgs, CollectionArg, ONLY_MEMBER, RawAddress, StoreUris, TargetArgs,
     first_and_others, read_backup, stores,
@@ -56,7 +56,7 @@ fn invalid(message: impl Into<String>) -> Fault {
 }
 
 pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<Exit, Fault> {
-    refuse_question(&arguments.words)?;
+    reject_backups_subcommand(&arguments.words)?;
     let (source, into) = read_backup(&arguments.words)?;
     let into = stores(
         std::mem::take(&mut arguments.into),
@@ -64,7 +64,7 @@ pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<
         "say where the backup goes: INTO /backups/shop",
     )?;
     let source = BackupSource::read(arguments.server.take(), source)?;
-    tell_time(context, "as of", arguments.as_of);
+    print_resolved_time(context, "as of", arguments.as_of);
     let is_new = arguments.append.is_none();
     let encryption =
         keys::given(context, &arguments.keys, arguments.kdf.as_deref(), is_new).await?;
@@ -89,7 +89,7 @@ pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<
 
 /// Rejects lines such as `backup list /backups/shop`, which mean `backups list` and not a backup of
 /// a source called `list`.
-fn refuse_question(words: &[String]) -> Result<(), Fault> {
+fn reject_backups_subcommand(words: &[String]) -> Result<(), Fault> {
     let [command, collection] = words else {
         return Ok(());
     };
@@ -120,8 +120,8 @@ async fn run_by_cluster(
     }
     let into = first_and_others(context.cluster_uris(&into)?);
     let without_cluster = |fault| {
-        let way_out = "to back up a server without a cluster, give its address: postgres://ROLE@HOST/DATABASE";
-        context.with_way_out(fault, way_out)
+        let remedy = "to back up a server without a cluster, give its address: postgres://ROLE@HOST/DATABASE";
+        context.with_way_out(fault, remedy)
     };
     let api = context.client().map_err(without_cluster)?;
     let detach = arguments.detach;
@@ -166,7 +166,7 @@ async fn run_here(
     let backing_up = back_up(context, &mut one_shot, arguments, encryption, server, into);
     let done = Box::pin(backing_up).await;
     if is_alone && done.is_ok() {
-        tell_chain_before(context, one_shot.cluster()).await;
+        report_earlier_chains(context, one_shot.cluster()).await;
     }
     let is_kept = one_shot.end(context).await;
     if start_chain && !is_kept && matches!(done, Ok(Exit::Ok | Exit::Problems)) {
@@ -180,7 +180,7 @@ async fn run_here(
 
 /// Explains how to continue or end a chain that was started earlier. The server retains its log
 /// until that chain ends.
-async fn tell_chain_before(context: &Context, cluster: &LocalCluster) {
+async fn report_earlier_chains(context: &Context, cluster: &LocalCluster) {
     let (status, tag) = (
         cluster.api().cluster_status().await,
         cluster.tag(&context.env).await,
@@ -219,7 +219,7 @@ async fn back_up(
     into: StoreUris,
 ) -> Result<Exit, Fault> {
     let opened = OpenServer::open(context, &mut server).await?;
-    tell_databases(context, &opened, &arguments).await;
+    report_databases(context, &opened, &arguments).await;
     let restore = RestoreLine::new(&arguments, &opened.server, &into);
     let location = typed_collection(&into.0);
     let submit = async |cluster: &LocalCluster, source: String| {
@@ -281,7 +281,7 @@ async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
 
 /// Reports which databases are backed up, in cases where the user may have meant something else by
 /// the address.
-async fn tell_databases(context: &Context, opened: &OpenServer, arguments: &BackupArgs) {
+async fn report_databases(context: &Context, opened: &OpenServer, arguments: &BackupArgs) {
     let (target, excluded) = (
         &arguments.target,
         &arguments.options.parsed.exclude.databases,
@@ -317,7 +317,7 @@ async fn tell_databases(context: &Context, opened: &OpenServer, arguments: &Back
 
 /// Reports an accepted job: as the command's result with `detach`, otherwise as a note.
 pub(super) fn announce(context: &Context, submitted: v1::SubmitJobResponse, detach: bool) {
-    tell_notes(context, &submitted);
+    print_job_notes(context, &submitted);
     let view = crate::views::SubmittedView(submitted);
     if detach {
         context.output.result(&view, || view.text());
@@ -327,7 +327,7 @@ pub(super) fn announce(context: &Context, submitted: v1::SubmitJobResponse, deta
 }
 
 /// Prints the notes that came with the acceptance of a job.
-pub(super) fn tell_notes(context: &Context, submitted: &v1::SubmitJobResponse) {
+pub(super) fn print_job_notes(context: &Context, submitted: &v1::SubmitJobResponse) {
     for note in &submitted.notes {
         context.output.note(note);
     }
@@ -410,7 +410,7 @@ mod tests {
     fn a_question_is_no_source() {
         let refused = |line: &str| {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-            refuse_question(&words)
+            reject_backups_subcommand(&words)
         };
         let fault = refused("list /backups/shop").expect_err("a question");
         let hint = fault.hint.expect("a hint");

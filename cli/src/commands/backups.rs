@@ -5,7 +5,7 @@ use holdfast_types::{ErrorCode, Fault};
 
 use super::backup::announce;
 use super::known_backups::find_collection;
-use super::{shown, tell_time};
+use super::{print_resolved_time, shown};
 use crate::args::{
     BackupsArgs, BackupsCommand, CollectionArg, CompactArgs, ExpireArgs, ListArgs, StoreUris,
     first_and_others,
@@ -44,9 +44,9 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
 async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Fault> {
     let mut collection = collection_of(&command);
     if collection.is_empty() {
-        let way_out = "name the collection: holdfast backups show /backups/shop";
+        let remedy = "name the collection: holdfast backups show /backups/shop";
         let found = known_collection(context).await;
-        collection = found.map_err(|fault| context.with_way_out(fault, way_out))?;
+        collection = found.map_err(|fault| context.with_way_out(fault, remedy))?;
     }
     let (local, access) = match &command {
         BackupsCommand::List(ListArgs { local, .. })
@@ -173,7 +173,7 @@ async fn expire(
     arguments: ExpireArgs,
 ) -> Result<Exit, Fault> {
     let older_than = arguments.older_than.unwrap_or_default();
-    tell_time(context, "chains that end before", older_than.parse().ok());
+    print_resolved_time(context, "chains that end before", older_than.parse().ok());
     let request = v1::ExpireBackupsRequest {
         request_key: arguments.request_key.unwrap_or_default(),
         collection,

@@ -112,9 +112,9 @@ fn of_sources(listed: v1::ListSourcesResponse, target: &v1::Target) -> Vec<Backu
     known
 }
 
-/// Returns whether backups of `held` include everything that `wanted` names. A name without a
+/// Returns whether backups of `held` include everything that `requested` names. A name without a
 /// database may be in any database.
-fn covers(held: Option<&v1::Target>, wanted: &v1::Target) -> bool {
+fn covers(held: Option<&v1::Target>, requested: &v1::Target) -> bool {
     let parse = |name: &String| name.parse::<TableName>().ok();
     let held = match held {
         Some(held) if !held.databases.is_empty() => Target::Databases(held.databases.clone()),
@@ -123,11 +123,11 @@ fn covers(held: Option<&v1::Target>, wanted: &v1::Target) -> bool {
         }
         _ => Target::Source,
     };
-    let databases = wanted.databases.iter().map(TableName::of_database);
-    let tables = wanted.tables.iter();
+    let databases = requested.databases.iter().map(TableName::of_database);
+    let tables = requested.tables.iter();
     let tables = tables.filter(|name| name.matches('.').count() > 1);
-    let mut wanted = databases.chain(tables.filter_map(parse));
-    wanted.all(|name| held.covers(&name))
+    let mut requested = databases.chain(tables.filter_map(parse));
+    requested.all(|name| held.covers(&name))
 }
 
 /// Returns whether a chain of the collection covers an instant. An unreadable collection covers
@@ -174,7 +174,7 @@ mod tests {
                 schedule("log", "file:///log", target(&[], &["shop.audit.*"])),
             ],
         };
-        for (wanted, places) in [
+        for (requested, places) in [
             (target(&[], &["bank.public.t"]), &["file:///all"][..]),
             (target(&["shop"], &[]), &["file:///all", "file:///shop"]),
             (
@@ -186,9 +186,9 @@ mod tests {
                 &["file:///all", "file:///shop", "file:///log"],
             ),
         ] {
-            let known = of_schedules(listed(), &wanted);
+            let known = of_schedules(listed(), &requested);
             let found: Vec<&str> = known.iter().map(|one| one.stores[0].as_str()).collect();
-            assert_eq!(found, places, "{wanted:?}");
+            assert_eq!(found, places, "{requested:?}");
         }
     }
 }

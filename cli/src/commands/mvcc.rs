@@ -9,7 +9,7 @@ use holdfast_types::{AsOf, ByteCount, ErrorCode, Fault, Hlc, Millis, TableName};
 use serde::Serialize;
 use std::sync::Arc;
 
-use super::tell_time;
+use super::print_resolved_time;
 use crate::args::{MemberArg, MvccCommand};
 use crate::context::Context;
 use crate::exit::Exit;
@@ -193,7 +193,7 @@ fn committed(context: &Context, at: Hlc) -> Result<Exit, Fault> {
 }
 
 fn at(context: &Context, as_of: Option<AsOf>) -> Result<Option<Hlc>, Fault> {
-    tell_time(context, "as of", as_of);
+    print_resolved_time(context, "as of", as_of);
     as_of
         .map(|as_of| as_of.instant(context.env.clock.now()))
         .transpose()

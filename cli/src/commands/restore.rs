@@ -9,9 +9,9 @@ use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeSet;
 
 use self::destination::Destination;
-use super::backup::{announce, tell_notes};
+use super::backup::{announce, print_job_notes};
 use super::known_backups::find_collection;
-use super::{kind_of, place_of, read_members, shown, tell_time, wire_target};
+use super::{kind_of, place_of, print_resolved_time, read_members, shown, wire_target};
 use crate::args::{
     CollectionArg, MemberAddress, RawAddress, RestoreArgs, RestoreOperands, StoreUris, TargetArgs,
     first_and_others, stores,
@@ -28,7 +28,7 @@ use crate::typed_line::without_secrets;
 use crate::views::DryRunView;
 
 /// The hint on how to restore without a cluster.
-const WAY_OUT: &str =
+const NO_CLUSTER_HINT: &str =
     "to restore without a cluster, name the server: --to postgres://ROLE@HOST/DATABASE";
 
 /// The default chain.
@@ -64,7 +64,7 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
             "say where the backup is: FROM /backups/shop",
         )?,
     };
-    tell_time(context, "as of", arguments.as_of);
+    print_resolved_time(context, "as of", arguments.as_of);
     let from: Vec<String> = match is_cluster {
         true if from.is_empty() => find_from(context, &arguments).await?,
         true => context.cluster_uris(&from)?,
@@ -99,7 +99,7 @@ fn is_named(target: &TargetArgs) -> bool {
 
 /// Asks the cluster for the collection with backups of the target, if the command names none.
 async fn find_from(context: &Context, arguments: &RestoreArgs) -> Result<Vec<String>, Fault> {
-    let without_cluster = |fault| context.with_way_out(fault, WAY_OUT);
+    let without_cluster = |fault| context.with_way_out(fault, NO_CLUSTER_HINT);
     let api = context.client().map_err(without_cluster)?;
     let target = v1::Target {
         databases: arguments.target.database.clone(),
@@ -160,14 +160,16 @@ fn server_of(
 }
 
 async fn run_by_cluster(context: &Context, mut request: RestoreInvocation) -> Result<Exit, Fault> {
-    let without_cluster = |fault| context.with_way_out(fault, WAY_OUT);
+    let without_cluster = |fault| context.with_way_out(fault, NO_CLUSTER_HINT);
     let api = context.client().map_err(without_cluster)?;
     let completing = request.complete_tables(context, &api);
     completing.await.map_err(without_cluster)?;
     let (is_dry, detach) = (request.arguments.dry_run, request.arguments.detach);
     let request = request.wire()?;
     if is_dry {
-        return look(context, &api, request).await.map_err(without_cluster);
+        return show_dry_run(context, &api, request)
+            .await
+            .map_err(without_cluster);
     }
     let submitted = api.submit_restore(request).await.map_err(without_cluster)?;
     let job = submitted.job;
@@ -180,7 +182,7 @@ async fn run_by_cluster(context: &Context, mut request: RestoreInvocation) -> Re
 
 /// Shows what the restore would do with each object. Exits with an error if anything blocks the
 /// restore, so that scripts notice.
-async fn look(
+async fn show_dry_run(
     context: &Context,
     api: &dyn ControlApi,
     request: v1::SubmitRestoreRequest,
@@ -204,9 +206,9 @@ async fn run_here(
     if request.arguments.dry_run {
         // A dry run has no job, so its state need not outlive the process.
         let one_shot = OneShot::start_anew(context, one_shot).await?;
-        let looked = Box::pin(look_here(context, &one_shot, request, server)).await;
+        let outcome = Box::pin(dry_run_here(context, &one_shot, request, server)).await;
         one_shot.abandon(context).await;
-        return looked;
+        return outcome;
     }
     let place = place_of(&request.from.0);
     let what = ["restore", server.job_key.as_str(), place.as_str()];
@@ -237,7 +239,7 @@ async fn restore(
     Ok(job.map_or(Exit::Interrupted, |job| report(context, job)))
 }
 
-async fn look_here(
+async fn dry_run_here(
     context: &Context,
     one_shot: &OneShot,
     request: RestoreInvocation,
@@ -250,7 +252,7 @@ async fn look_here(
     let source = LOCAL_SOURCE.to_owned();
     one_shot.register(&source, member, server.server).await?;
     let request = request.decided(context, api, &database).await?;
-    look(context, api, request.onto(source)?).await
+    show_dry_run(context, api, request.onto(source)?).await
 }
 
 /// Runs the restore in a single-node cluster that lives in this process for the duration of the
@@ -272,7 +274,7 @@ async fn run_local(context: &Context, request: RestoreInvocation) -> Result<Exit
         cluster.register(LOCAL_SOURCE, kind, members).await?;
         let request = request.onto(LOCAL_SOURCE.to_owned())?;
         let submitted = cluster.api().submit_restore(request).await?;
-        tell_notes(context, &submitted);
+        print_job_notes(context, &submitted);
         cluster.follow(context, submitted.job).await
     }
     .await;

@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, find_schedules, schedule_to_run, v1};
 use holdfast_types::{ErrorCode, Fault};
 
-use super::{shown, tell_time, wire_target};
+use super::{print_resolved_time, shown, wire_target};
 use crate::args::{
     AlterScheduleArgs, CollectionArg, CreateScheduleArgs, ScheduleCommand, first_and_others,
     read_backup, stores,
@@ -20,7 +20,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         ScheduleCommand::Create(arguments) => {
             let first_run = arguments.first_run.as_deref();
             let first_run = first_run.and_then(|time| time.parse().ok());
-            tell_time(context, "first run at", first_run);
+            print_resolved_time(context, "first run at", first_run);
             let label = arguments.label.clone();
             let (keys, kdf) = (arguments.keys.clone(), arguments.kdf.clone());
             let encryption = keys::given(context, &keys, kdf.as_deref(), true).await?;

@@ -24,7 +24,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
         SourceCommand::Add(arguments) => {
             let members = members_of(context, &arguments)?;
             let source = api.register_source(request(arguments, &members)?).await?;
-            tell_origins(context, &members);
+            report_setting_origins(context, &members);
             show(context, source);
         }
         SourceCommand::Update {
@@ -42,7 +42,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
                 member.clear_password = clear_passwords;
             }
             let source = api.update_source(request).await?;
-            tell_origins(context, &members);
+            report_setting_origins(context, &members);
             show(context, source);
         }
         SourceCommand::Check { name, member } => {
@@ -138,7 +138,7 @@ fn is_same_login(one: &str, other: &str) -> bool {
 }
 
 /// Reports the settings of registered members that came from this machine but matter elsewhere.
-fn tell_origins(context: &Context, members: &[MemberAddress]) {
+fn report_setting_origins(context: &Context, members: &[MemberAddress]) {
     for member in members {
         let (name, server) = (&member.name, &member.server);
         if let Some(origin) = server.origin("password")

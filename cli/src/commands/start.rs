@@ -18,7 +18,7 @@ use crate::roles::{
 };
 
 /// The interval between attempts to register a member with a single-node cluster.
-const REGISTER_AGAIN: Duration = Duration::from_millis(100);
+const REGISTER_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of attempts. A single-node cluster elects itself within a second or two.
 const REGISTER_ATTEMPTS: u32 = 100;
 
@@ -52,8 +52,8 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
         metrics_address: (running.metrics.as_ref()).map(|metrics| metrics.address().to_owned()),
     };
     context.output.item(&view, || running.text());
-    tell_systemd();
-    let ended = running.until_told().await;
+    notify_systemd_ready();
+    let ended = running.wait_for_shutdown().await;
     running.stop().await;
     ended.map(|()| Exit::Ok)
 }
@@ -264,7 +264,7 @@ async fn register_one(
         match registered {
             Ok(()) => return Ok(()),
             // The single-node cluster is still electing itself. Registration is idempotent.
-            Err(fault) if fault.is_retryable() => tokio::time::sleep(REGISTER_AGAIN).await,
+            Err(fault) if fault.is_retryable() => tokio::time::sleep(REGISTER_RETRY_INTERVAL).await,
             Err(fault) => return Err(fault),
         }
     }
@@ -325,7 +325,7 @@ impl RunningRoles {
     }
 
     /// Waits for a signal, or for the worker's dismissal or the coordinator's removal or failure.
-    async fn until_told(&self) -> Result<(), Fault> {
+    async fn wait_for_shutdown(&self) -> Result<(), Fault> {
         let dismissed = async {
             match &self.worker {
                 Some(worker) => worker.ended().await,
@@ -365,7 +365,7 @@ impl RunningRoles {
 }
 
 /// Notifies systemd that the service is ready, if systemd is waiting for that.
-fn tell_systemd() {
+fn notify_systemd_ready() {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET") {
         // If the message is lost, systemd abandons the start and reports it.
         let _ = UnixDatagram::unbound().and_then(|it| it.send_to(b"READY=1", socket));

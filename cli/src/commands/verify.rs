@@ -4,7 +4,7 @@ use holdfast_client::v1;
 use holdfast_types::Fault;
 
 use super::backup::announce;
-use super::{shown, tell_time};
+use super::{print_resolved_time, shown};
 use crate::args::{StoreUris, VerifyArgs, first_and_others, read_collection, stores};
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
@@ -18,7 +18,7 @@ pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<
         read_collection(&arguments.words)?,
         "say where the backup is: FROM /backups/shop",
     )?;
-    tell_time(context, "the layer that ends at", arguments.layer_end);
+    print_resolved_time(context, "the layer that ends at", arguments.layer_end);
     let encryption = keys::given(context, &arguments.keys, None, false).await?;
     let is_of_cluster = arguments.detach
         || arguments.request_key.is_some()

@@ -27,7 +27,7 @@ const OPENED_AT_ONCE: u32 = 2000;
 /// The pause between two transfers of one writer. The demo is not a load test.
 const BETWEEN_TRANSFERS: Duration = Duration::from_millis(5);
 /// The maximum amount of one transfer.
-const MOST_MOVED: u64 = 50;
+const MAX_TRANSFER_AMOUNT: u64 = 50;
 
 /// The part of the bank that is on one member.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Branch {
         let to = ((u64::from(from) + step) % u64::from(self.accounts)) as u32;
         let (since, giver) = self.account(from).await?;
         let (_, taker) = self.account(to).await?;
-        let amount = (1 + env.entropy.next_u64() % MOST_MOVED).min(balance_of(&giver)?);
+        let amount = (1 + env.entropy.next_u64() % MAX_TRANSFER_AMOUNT).min(balance_of(&giver)?);
         let moved = vec![
             changed(from, &giver, balance_of(&giver)? - amount),
             changed(to, &taker, balance_of(&taker)? + amount),

@@ -29,9 +29,9 @@ const MIDDLE: std::ops::Range<f64> = 0.25..0.80;
 /// The maximum number of attempts to catch a job in its middle.
 const ATTEMPTS: u32 = 4;
 /// How long to watch a paused job to confirm that it makes no progress.
-const STANDS_STILL: Duration = Duration::from_millis(700);
+const PAUSE_OBSERVATION_TIME: Duration = Duration::from_millis(700);
 /// How long the writers run between two steps, to build up history.
-const LIFE_GOES_ON: Duration = Duration::from_millis(600);
+const HISTORY_BUILD_PAUSE: Duration = Duration::from_millis(600);
 /// The maximum duration of one job.
 const JOB_DEADLINE: Duration = Duration::from_secs(60);
 /// The name of the restored database.
@@ -81,26 +81,26 @@ pub(super) async fn tell(
             ByteCount(bank.bytes())
         ),
     );
-    let mut story = DemoScript {
+    let mut script = DemoScript {
         env,
         api: &api,
         world,
         collection: format!("file://{}", directory.join("backups").display()),
         report,
     };
-    story.full().await?;
-    story.pause_and_resume().await?;
-    story.lose_a_worker().await?;
-    story.lose_the_leader().await?;
-    tokio::time::sleep(LIFE_GOES_ON).await;
+    script.full().await?;
+    script.pause_and_resume().await?;
+    script.lose_a_worker().await?;
+    script.lose_the_leader().await?;
+    tokio::time::sleep(HISTORY_BUILD_PAUSE).await;
     let then = env.clock.now();
     let transfers = writers.transfers();
-    tokio::time::sleep(LIFE_GOES_ON).await;
-    story.incremental().await?;
-    story.restore(then, transfers).await?;
+    tokio::time::sleep(HISTORY_BUILD_PAUSE).await;
+    script.incremental().await?;
+    script.restore(then, transfers).await?;
     writers.stop().await?;
     let rows = compare(&bank, DATABASE, RESTORED, Hlc::at(then)).await?;
-    story.report.step(
+    script.report.step(
         "compare",
         format!("{rows} rows equal the source's own history at {then}, one by one; no money came or went"),
     );
@@ -215,7 +215,7 @@ impl DemoScript<'_> {
                 met.id, paused.state
             )));
         }
-        tokio::time::sleep(STANDS_STILL).await;
+        tokio::time::sleep(PAUSE_OBSERVATION_TIME).await;
         let later = self.api.get_job(met.id).await?;
         let moved = |job: &v1::Job| (job.bytes_read, job.bytes_written, job.done_weight);
         if moved(&later) != moved(&paused) {

@@ -18,9 +18,9 @@ const WORKERS_PER_LOCALITY: usize = 2;
 /// The number of tasks that a worker runs at once.
 pub(super) const SLOTS: u32 = 2;
 /// How long the cluster may take to come up.
-const COMES_UP_WITHIN: Duration = Duration::from_secs(30);
+const CLUSTER_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between polls of the cluster's status.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The name of the source.
 pub(super) const SOURCE: &str = "bank";
@@ -128,7 +128,7 @@ impl World {
             secure: false,
         })
         .await?;
-        let deadline = env.clock.monotonic() + COMES_UP_WITHIN;
+        let deadline = env.clock.monotonic() + CLUSTER_STARTUP_TIMEOUT;
         loop {
             let status = api.cluster_status().await?;
             if status.workers.len() == self.workers.len() {
@@ -141,7 +141,7 @@ impl World {
                     self.workers.len()
                 )));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         }
         let members = LOCALITIES
             .iter()

@@ -84,16 +84,16 @@ impl StateDirectory {
             return;
         };
         // Move the whole directory first, because a partial state would be worse than none.
-        let Ok(grave) = tempfile::Builder::new()
+        let Ok(trash_dir) = tempfile::Builder::new()
             .prefix(".removed-")
             .tempdir_in(parent)
         else {
             return;
         };
-        let (disk, to) = (Arc::clone(&env.disk), grave.path().join("state"));
+        let (disk, to) = (Arc::clone(&env.disk), trash_dir.path().join("state"));
         let to = to.to_string_lossy().into_owned();
         let _ = env.blocking(move || disk.rename(&directory, &to)).await;
-        let _ = grave.close();
+        let _ = trash_dir.close();
     }
 }
 

@@ -119,13 +119,13 @@ impl DroppedHoldView {
     }
 
     pub(crate) fn text(&self) -> String {
-        let said = match self.no_op {
+        let outcome = match self.no_op {
             true => format!("hold {} was being released already", self.dropped),
             false => format!("hold {} is released", self.dropped),
         };
         match &self.warning {
-            Some(warning) => format!("{said}: {warning}"),
-            None => said,
+            Some(warning) => format!("{outcome}: {warning}"),
+            None => outcome,
         }
     }
 }

@@ -6,7 +6,7 @@ use holdfast_types::{AsOf, Timestamp};
 use super::sheet;
 
 /// The maximum number of databases or tables that are listed by name. The rest are counted.
-const NAMED: usize = 5;
+const MAX_LISTED_NAMES: usize = 5;
 
 /// A restored database or table, and its new name.
 fn name_text(object: &v1::RestoredObject) -> String {
@@ -24,7 +24,7 @@ pub(super) fn text(
     as_of: &str,
     zone: &Zone,
 ) -> String {
-    let names = restored.iter().take(NAMED).map(name_text);
+    let names = restored.iter().take(MAX_LISTED_NAMES).map(name_text);
     let mut names: Vec<String> = names.collect();
     if let Some(more @ 1..) = total.checked_sub(names.len() as u64) {
         names.push(format!("{more} more"));

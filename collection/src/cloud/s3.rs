@@ -35,7 +35,7 @@ const CLASSES: [&str; 9] = [
 const LOCK_MODES: [&str; 2] = ["GOVERNANCE", "COMPLIANCE"];
 const CHECKSUMS: [&str; 3] = ["crc64nvme", "sha256", "none"];
 /// The maximum retention in days. S3 accepts a hundred years.
-const MOST_LOCK_DAYS: u64 = 36_500;
+const MAX_LOCK_DAYS: u64 = 36_500;
 
 /// The validated settings of a URI.
 #[derive(Debug)]
@@ -165,10 +165,10 @@ fn lock(given: &Parameters) -> Result<Option<ObjectLock>, Fault> {
         return Ok(None);
     };
     let days = days.parse().ok();
-    let days = days.filter(|days| (1..=MOST_LOCK_DAYS).contains(days));
+    let days = days.filter(|days| (1..=MAX_LOCK_DAYS).contains(days));
     let days = days.ok_or_else(|| {
         invalid(format!(
-            "{} is a number of days from 1 to {MOST_LOCK_DAYS}",
+            "{} is a number of days from 1 to {MAX_LOCK_DAYS}",
             name::LOCK_DAYS
         ))
     })?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// How long a server may take to start on a busy machine.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(90);
-const GLANCE: Duration = Duration::from_millis(50);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the path of an installed server.
 pub(crate) fn installed(program: &str) -> PathBuf {
@@ -83,7 +83,7 @@ impl Server {
                 "the server ended: {}",
                 self.log()
             );
-            std::thread::sleep(GLANCE);
+            std::thread::sleep(READY_POLL_INTERVAL);
         }
         panic!("the server does not answer: {}", self.log());
     }

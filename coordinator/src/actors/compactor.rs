@@ -19,7 +19,7 @@ use crate::schedule::{former_rings, open_keys};
 use crate::submit::submit_due_compaction;
 
 /// The interval between checks for finished runs. Nothing waits for a compaction.
-const LOOK: Duration = Duration::from_secs(5);
+const COMPACTION_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts the compactor of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
@@ -27,7 +27,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
         let mut seen = BTreeMap::new();
         loop {
             submit_due(&core, &mut seen).await;
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(COMPACTION_POLL_INTERVAL).await;
         }
     })
 }
@@ -35,14 +35,14 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 /// Submits the compactions that are due. `seen` has the last run of each schedule whose chain was
 /// examined.
 async fn submit_due(core: &Core, seen: &mut BTreeMap<ScheduleId, JobId>) {
-    let (least, runs) = core.replica.read(|ledger| {
-        let least = ledger.settings().get(Setting::CompactAfter);
+    let (min_layers, runs) = core.replica.read(|ledger| {
+        let min_layers = ledger.settings().get(Setting::CompactAfter);
         let runs = ended_runs(ledger).filter(|run| seen.get(&run.record.id) != Some(&run.job));
-        let runs: Vec<SuccessfulRun> = runs.filter(|_| least > 0).collect();
-        (usize::try_from(least).unwrap_or(usize::MAX), runs)
+        let runs: Vec<SuccessfulRun> = runs.filter(|_| min_layers > 0).collect();
+        (usize::try_from(min_layers).unwrap_or(usize::MAX), runs)
     });
     for run in runs {
-        if run.is_settled(core, least).await {
+        if run.is_settled(core, min_layers).await {
             seen.insert(run.record.id, run.job);
         }
     }
@@ -74,9 +74,9 @@ fn ended_runs(ledger: &Ledger) -> impl Iterator<Item = SuccessfulRun> {
 impl SuccessfulRun {
     /// Submits a compaction of the chain if one is due. Returns `false` if the check must be
     /// retried.
-    async fn is_settled(&self, core: &Core, least: usize) -> bool {
+    async fn is_settled(&self, core: &Core, min_layers: usize) -> bool {
         let schedule = self.record.id;
-        match self.submit(core, least).await {
+        match self.submit(core, min_layers).await {
             Ok(None) => true,
             Ok(Some(submitted)) => {
                 tracing::debug!(%schedule, job = submitted.job, "a chain is compacted");
@@ -98,7 +98,7 @@ impl SuccessfulRun {
     async fn submit(
         &self,
         core: &Core,
-        least: usize,
+        min_layers: usize,
     ) -> Result<Option<v1::SubmitJobResponse>, Fault> {
         let template = &self.record.template;
         let key = &core.config.cluster_key;
@@ -112,6 +112,6 @@ impl SuccessfulRun {
             ..v1::SubmitBackupRequest::default()
         };
         let former = former_rings(core, &self.record)?;
-        submit_due_compaction(core, request, former, least).await
+        submit_due_compaction(core, request, former, min_layers).await
     }
 }

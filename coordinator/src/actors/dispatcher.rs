@@ -31,7 +31,7 @@ const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
 const MAX_BACKOFFS: usize = 10_000;
 /// How many ready tasks per member a plan scans beyond those it needs, in order to skip tasks in
 /// backoff.
-const MAX_LOOK: usize = 1024;
+const MAX_BACKOFF_SCAN: usize = 1024;
 
 /// A handle to the dispatcher.
 pub(crate) struct Dispatcher(Supervised<DispatcherActor>);
@@ -159,7 +159,7 @@ fn demands(
     worker_backoffs: &WorkerBackoffs,
     now: Now,
 ) -> Vec<JobDemand> {
-    let wanted = free.min(MAX_GRANTS);
+    let limit = free.min(MAX_GRANTS);
     let mut running: BTreeMap<JobId, u32> = BTreeMap::new();
     for task in ledger.workers().flat_map(WorkerRecord::leases) {
         *running.entry(task.job).or_default() += 1;
@@ -184,14 +184,14 @@ fn demands(
                     .unwrap_or_default();
                 let ready = ledger
                     .ready_tasks_of(job.id(), member)
-                    .take(wanted + MAX_LOOK)
+                    .take(limit + MAX_BACKOFF_SCAN)
                     .filter(|task| !backoffs.is_backing_off(task, now));
                 let ready = match is_load(job.spec()) {
                     true => {
                         let leased = ledger.leased_relations(job.id(), member);
-                        spread(ready.collect(), leased, wanted)
+                        spread(ready.collect(), leased, limit)
                     }
-                    false => ready.take(wanted).collect(),
+                    false => ready.take(limit).collect(),
                 };
                 let failing = Arc::new(worker_backoffs.of((job.id(), member), now.monotonic));
                 ready
@@ -245,7 +245,7 @@ async fn grant(core: Arc<Core>, term: Arc<LeaderTerm>, assignments: Vec<Assignme
     };
     for (assignment, lease) in assignments.into_iter().zip(leases) {
         match lease {
-            Ok(_) => tell(&core, &term, &assignment),
+            Ok(_) => send_task_grant(&core, &term, &assignment),
             Err(fault) => {
                 tracing::debug!(task = %assignment.task, %fault, "lease refused");
             }
@@ -253,7 +253,7 @@ async fn grant(core: Arc<Core>, term: Arc<LeaderTerm>, assignments: Vec<Assignme
     }
 }
 
-fn tell(core: &Core, term: &LeaderTerm, assignment: &Assignment) {
+fn send_task_grant(core: &Core, term: &LeaderTerm, assignment: &Assignment) {
     let message = core.replica.read(|ledger| {
         let task = ledger.task(assignment.task)?;
         let lease = task.lease.as_ref()?;

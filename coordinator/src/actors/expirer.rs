@@ -80,7 +80,7 @@ async fn remove(core: &Core, job: JobId, chain: String) -> Result<(), EffectErro
         %job, %chain, objects = report.objects, bytes = report.bytes.0, refused = report.refused,
         "an expired chain is removed"
     );
-    let told = Action::ChainExpired {
+    let expired = Action::ChainExpired {
         job,
         note: note(&chain, &report),
         chain,
@@ -90,7 +90,7 @@ async fn remove(core: &Core, job: JobId, chain: String) -> Result<(), EffectErro
             refused: report.refused,
         },
     };
-    Ok(core.replica.make(told).await?)
+    Ok(core.replica.make(expired).await?)
 }
 
 fn find(core: &Core, job: JobId, chain: &str) -> Option<ChainToRemove> {

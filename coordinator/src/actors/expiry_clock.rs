@@ -16,9 +16,9 @@ use crate::leader_term::LeaderTerm;
 use crate::retention::{ExpiryOutcome, due_expiries};
 
 /// The interval between checks for due expiries.
-const LOOK: Duration = Duration::from_secs(1);
+const EXPIRY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The backoff between two attempts.
-const REST: Duration = Duration::from_secs(15);
+const EXPIRY_RETRY_BACKOFF: Duration = Duration::from_secs(15);
 
 /// When each schedule's unfinished expiry was last tried, on the monotonic clock.
 type ExpiryAttempts = BTreeMap<ScheduleId, Duration>;
@@ -28,19 +28,19 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("expiry clock", core, term, |core, _| async move {
         let mut tries = ExpiryAttempts::new();
         loop {
-            tries = do_what_is_due(Arc::clone(&core), tries).await;
-            tokio::time::sleep(LOOK).await;
+            tries = run_due_expiries(Arc::clone(&core), tries).await;
+            tokio::time::sleep(EXPIRY_POLL_INTERVAL).await;
         }
     })
 }
 
-async fn do_what_is_due(core: Arc<Core>, before: ExpiryAttempts) -> ExpiryAttempts {
+async fn run_due_expiries(core: Arc<Core>, before: ExpiryAttempts) -> ExpiryAttempts {
     let mut tries = ExpiryAttempts::new();
     for due in due_expiries(&core) {
         let id = due.schedule;
         let now = core.env.clock.monotonic();
         let last = before.get(&id).copied();
-        if let Some(last) = last.filter(|last| now.saturating_sub(*last) < REST) {
+        if let Some(last) = last.filter(|last| now.saturating_sub(*last) < EXPIRY_RETRY_BACKOFF) {
             tries.insert(id, last);
             continue;
         }

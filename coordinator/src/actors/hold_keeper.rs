@@ -96,7 +96,7 @@ async fn carry_out(core: &Core, term: &LeaderTerm, key: MemberHold) -> Result<()
             member,
             advance_to: advance.as_ref().map(|(_, position)| *position),
         };
-        have_done(core, term, &order).await?;
+        execute_hold_order(core, term, &order).await?;
     }
     let action = match advance {
         None => Action::HoldReleased {
@@ -116,7 +116,11 @@ async fn carry_out(core: &Core, term: &LeaderTerm, key: MemberHold) -> Result<()
 }
 
 /// Has a worker near the member carry out a hold order.
-async fn have_done(core: &Core, term: &LeaderTerm, order: &HoldOrder) -> Result<(), EffectError> {
+async fn execute_hold_order(
+    core: &Core,
+    term: &LeaderTerm,
+    order: &HoldOrder,
+) -> Result<(), EffectError> {
     let worker = core
         .replica
         .read(|ledger| term.nearest(ledger, &order.member.locality));

@@ -34,9 +34,9 @@ use crate::schedule::ends_chain;
 /// for users' checks.
 const AT_ONCE: usize = 4;
 /// The timeout for one check. A worker's own deadline is shorter.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(45);
+const HOLD_CHECK_TIMEOUT: Duration = Duration::from_secs(45);
 /// The interval between polls for incrementals that found no history.
-const GLANCE: Duration = Duration::from_secs(1);
+const LOST_HISTORY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of consecutive checks that must find nothing before a chain's hold counts as lost. An
 /// address may briefly lead to another server during a restart or a name change. Waiting a few
 /// minutes is cheaper than a full of all members, and a dropped hold cannot be recovered.
@@ -79,13 +79,13 @@ impl Actor for HoldWatchActor {
     fn started(&mut self, context: &mut Context<Self>) {
         crate::core::stop_when_over(&self.term, context);
         context.run_later(self.core.config.hold_look_every, Self::round);
-        self.glance(context);
+        self.drop_useless_holds(context);
     }
 }
 
 impl HoldWatchActor {
     /// Drops the holds for which incrementals found no history, and schedules the next poll.
-    fn glance(&mut self, context: &mut Context<Self>) {
+    fn drop_useless_holds(&mut self, context: &mut Context<Self>) {
         let core = Arc::clone(&self.core);
         let work = async move {
             for hold in core.replica.read(useless_holds) {
@@ -95,7 +95,7 @@ impl HoldWatchActor {
         let work = work
             .into_actor(self)
             .map(|(), _, context: &mut Context<Self>| {
-                context.run_later(GLANCE, Self::glance);
+                context.run_later(LOST_HISTORY_POLL_INTERVAL, Self::drop_useless_holds);
             });
         context.spawn(work);
     }
@@ -104,12 +104,12 @@ impl HoldWatchActor {
     fn round(&mut self, context: &mut Context<Self>) {
         let pause = self.core.config.hold_look_every;
         let (core, term) = (Arc::clone(&self.core), Arc::clone(&self.term));
-        let looks_for_foreign = self.rounds.is_multiple_of(FOREIGN_EVERY);
+        let checks_foreign = self.rounds.is_multiple_of(FOREIGN_EVERY);
         self.rounds = self.rounds.wrapping_add(1);
         let work = async move {
-            look_round(&core, &term).await;
-            if looks_for_foreign {
-                look_for_foreign(&core, &term).await;
+            check_all_holds(&core, &term).await;
+            if checks_foreign {
+                find_foreign_slots(&core, &term).await;
             }
         };
         let work = work
@@ -156,7 +156,7 @@ fn was_there(ledger: &Ledger, hold: &HoldRecord, member: &MemberName) -> bool {
     own.any(|(index, _)| job.settled(index).is_some())
 }
 
-async fn look_round(core: &Core, term: &LeaderTerm) {
+async fn check_all_holds(core: &Core, term: &LeaderTerm) {
     let (holds, watched) = core.replica.read(|ledger| {
         let holds: BTreeSet<HoldId> = ledger.holds().map(|hold| hold.id).collect();
         let watched: Vec<WatchedHold> = ledger.holds().flat_map(|hold| of(ledger, hold)).collect();
@@ -169,7 +169,7 @@ async fn look_round(core: &Core, term: &LeaderTerm) {
 }
 
 /// Searches all members for slots that belong to no hold of this cluster.
-async fn look_for_foreign(core: &Core, term: &LeaderTerm) {
+async fn find_foreign_slots(core: &Core, term: &LeaderTerm) {
     let members: Vec<(SourceName, SourceKind, MemberRecord)> = core.replica.read(|ledger| {
         let sources = ledger.sources().filter(|source| source.kind.is_logged());
         let members = sources.flat_map(|source| {
@@ -184,17 +184,17 @@ async fn look_for_foreign(core: &Core, term: &LeaderTerm) {
         .collect();
     term.hold_statuses.retain_foreign(&names);
     stream::iter(members)
-        .for_each_concurrent(AT_ONCE, |member| look_at_slots(core, term, member))
+        .for_each_concurrent(AT_ONCE, |member| check_member_slots(core, term, member))
         .await;
 }
 
-async fn look_at_slots(
+async fn check_member_slots(
     core: &Core,
     term: &LeaderTerm,
     (source, kind, member): (SourceName, SourceKind, MemberRecord),
 ) {
     let asking = ask_member(core, term, kind, &member, CheckWhat::AllHolds);
-    let Ok((_, Ok(report))) = tokio::time::timeout(LOOK_TIMEOUT, asking).await else {
+    let Ok((_, Ok(report))) = tokio::time::timeout(HOLD_CHECK_TIMEOUT, asking).await else {
         // Keep the last result, which is still the best available.
         return;
     };
@@ -243,7 +243,7 @@ async fn look(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
         was_there,
     } = watched;
     let asking = ask_member(core, term, kind, &member, CheckWhat::Hold(hold));
-    let Ok((_, outcome)) = tokio::time::timeout(LOOK_TIMEOUT, asking).await else {
+    let Ok((_, outcome)) = tokio::time::timeout(HOLD_CHECK_TIMEOUT, asking).await else {
         tracing::debug!(%hold, member = %member.name, "there is no word of how a hold stands");
         return;
     };

@@ -456,7 +456,7 @@ impl LeaderActor {
             if self.ticks.is_multiple_of(TICKS_PER_STANDSTILL) {
                 leader_tasks
                     .jobs
-                    .look_at_standstills(&self.core, &leader_tasks.term);
+                    .log_stalled_jobs(&self.core, &leader_tasks.term);
             }
         }
         self.hand_out_effects();

@@ -15,16 +15,17 @@ use crate::leader_term::LeaderTerm;
 use crate::missing_worker::note_missing;
 
 /// The number of silence checks per lease duration. The bounds below limit the resulting interval.
-const LOOKS_PER_LEASE: u32 = 10;
-const SHORTEST_LOOK: Duration = Duration::from_millis(50);
-const LONGEST_LOOK: Duration = Duration::from_secs(1);
+const CHECKS_PER_LEASE: u32 = 10;
+const MIN_SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_SILENCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the lease keeper of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("lease keeper", core, term, |core, term| async move {
         loop {
             // The lease's time is a setting, and may change.
-            let pause = (core.lease_ttl() / LOOKS_PER_LEASE).clamp(SHORTEST_LOOK, LONGEST_LOOK);
+            let pause = (core.lease_ttl() / CHECKS_PER_LEASE)
+                .clamp(MIN_SILENCE_CHECK_INTERVAL, MAX_SILENCE_CHECK_INTERVAL);
             expire(&core, &term, silent(&core, &term)).await;
             tokio::time::sleep(pause).await;
         }
@@ -33,7 +34,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 
 fn silent(core: &Core, term: &LeaderTerm) -> Vec<(WorkerId, Incarnation)> {
     let now = core.env.clock.monotonic();
-    let patience = core.lease_ttl() + core.config.lease_margin;
+    let max_silence = core.lease_ttl() + core.config.lease_margin;
     let registered: Vec<(WorkerId, Incarnation)> = core.replica.read(|ledger| {
         ledger
             .workers()
@@ -46,7 +47,7 @@ fn silent(core: &Core, term: &LeaderTerm) -> Vec<(WorkerId, Incarnation)> {
         .filter(|(worker, incarnation)| {
             let heard = term.sessions.last_heard(worker, *incarnation);
             let since = heard.unwrap_or(term.began);
-            now.saturating_sub(since) > patience
+            now.saturating_sub(since) > max_silence
         })
         .collect()
 }

@@ -13,10 +13,10 @@ use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 
 /// The interval between checks.
-const LOOK: Duration = Duration::from_secs(1);
+const OUTAGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which an ongoing outage is reported again. The ledger counts at most a few
 /// minutes between two reports.
-const AGAIN: Millis = Millis(60_000);
+const OUTAGE_REPORT_INTERVAL: Millis = Millis(60_000);
 /// The maximum number of outages in one command.
 const MAX_BATCH: usize = 1024;
 
@@ -24,8 +24,8 @@ const MAX_BATCH: usize = 1024;
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("outage watch", core, term, |core, term| async move {
         loop {
-            tell(&core, news(&core, &term)).await;
-            tokio::time::sleep(LOOK).await;
+            record_outages(&core, news(&core, &term)).await;
+            tokio::time::sleep(OUTAGE_POLL_INTERVAL).await;
         }
     })
 }
@@ -45,7 +45,7 @@ fn news(core: &Core, term: &LeaderTerm) -> Vec<Action> {
     })
 }
 
-async fn tell(core: &Core, news: Vec<Action>) {
+async fn record_outages(core: &Core, news: Vec<Action>) {
     if news.is_empty() {
         return;
     }
@@ -67,7 +67,7 @@ fn unrecorded(ledger: &Ledger, job: &Job, term: &LeaderTerm, now: Timestamp) -> 
     let is_due = |member: Option<u32>, party: Party| {
         job.outage(member, party).is_none_or(|known| {
             let silent = now.since(known.failed_at);
-            silent >= AGAIN || known.waited + silent >= limit
+            silent >= OUTAGE_REPORT_INTERVAL || known.waited + silent >= limit
         })
     };
     let due = (errors.chain(starved)).filter(|(member, party, _)| is_due(*member, *party));

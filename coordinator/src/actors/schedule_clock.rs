@@ -34,13 +34,13 @@ use crate::schedule::{ChainEnds, ends_chain, former_rings, make_request};
 use crate::submit::submit_scheduled;
 
 /// The interval between checks for due runs. Cron's resolution is a minute.
-const LOOK: Duration = Duration::from_secs(1);
+const SCHEDULE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a run that cannot be submitted is retried.
-const PATIENCE: Millis = Millis(600_000);
+const RUN_RETRY_PERIOD: Millis = Millis(600_000);
 /// The maximum number of runs that are submitted at once.
 const AT_ONCE: usize = 8;
 /// The backoff between two attempts.
-const REST: Duration = Duration::from_secs(10);
+const RUN_RETRY_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Starts the schedule clock of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
@@ -49,8 +49,8 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
         let tries = Arc::clone(&tries);
         async move {
             loop {
-                do_what_is_due(Arc::clone(&core), Arc::clone(&tries)).await;
-                tokio::time::sleep(LOOK).await;
+                run_due_schedules(Arc::clone(&core), Arc::clone(&tries)).await;
+                tokio::time::sleep(SCHEDULE_POLL_INTERVAL).await;
             }
         }
     })
@@ -64,7 +64,7 @@ impl RunAttempts {
     fn backs_off(&self, schedule: ScheduleId, now: Duration) -> bool {
         let tries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let last = tries.get(&schedule);
-        last.is_some_and(|last| now.saturating_sub(*last) < REST)
+        last.is_some_and(|last| now.saturating_sub(*last) < RUN_RETRY_BACKOFF)
     }
 
     /// Records a failed attempt, and returns whether it is the first.
@@ -103,7 +103,7 @@ struct DueRun {
     is_renewed: bool,
 }
 
-async fn do_what_is_due(core: Arc<Core>, tries: Arc<RunAttempts>) {
+async fn run_due_schedules(core: Arc<Core>, tries: Arc<RunAttempts>) {
     let now = core.env.clock.now();
     let all: Vec<ScheduleAction> = core.replica.read(|ledger| {
         let ends = ChainEnds::of(ledger);
@@ -220,7 +220,7 @@ impl DueRun {
     /// job is writing to the chain. An unmounted directory or a bit flipped in transit can also
     /// make the chain appear to be gone.
     fn may_try_again(&self, fault: &Fault, now: Timestamp) -> bool {
-        let passes = match fault.code {
+        let is_transient = match fault.code {
             // It is unknown whether a job exists. Retry without a time limit, because the request
             // key resolves that.
             ErrorCode::Unknown | ErrorCode::NoLeader => return true,
@@ -230,7 +230,7 @@ impl DueRun {
             }
             _ => fault.is_retryable(),
         };
-        passes && now.since(self.due) < PATIENCE
+        is_transient && now.since(self.due) < RUN_RETRY_PERIOD
     }
 
     /// Submits the run. Returns its job, and the version of the schedule's keys that opened the

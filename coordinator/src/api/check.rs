@@ -108,13 +108,18 @@ async fn ask_of_restore(
 ) -> Result<Vec<v1::CheckedMember>, Fault> {
     // Resolve external connections, because workers do not know them.
     let key = &core.config.cluster_key;
-    let told =
+    let worker_spec =
         (core.replica).read(|ledger| for_worker(ledger, key, &JobSpec::Restore(spec.clone())))?;
-    let JobSpec::Restore(told) = told else {
+    let JobSpec::Restore(worker_spec) = worker_spec else {
         return Err(Fault::new(ErrorCode::Internal, "a restore is no restore"));
     };
     let questions = (spec.members.iter().zip(0..))
-        .map(|(member, index)| (member.member.clone(), what(Box::new(told.clone()), index)))
+        .map(|(member, index)| {
+            (
+                member.member.clone(),
+                what(Box::new(worker_spec.clone()), index),
+            )
+        })
         .collect();
     look_at_all(core, term, spec.kind, questions).await
 }
@@ -124,9 +129,9 @@ fn find(
     request: &v1::CheckSourceRequest,
 ) -> Result<(SourceKind, Vec<MemberRecord>), Fault> {
     let name: SourceName = request.name.parse()?;
-    let mut wanted = BTreeSet::new();
+    let mut requested = BTreeSet::new();
     for member in &request.members {
-        wanted.insert(member.parse::<MemberName>()?);
+        requested.insert(member.parse::<MemberName>()?);
     }
     let found = core.replica.read(|ledger| {
         let source = ledger.source(&name)?;
@@ -136,10 +141,10 @@ fn find(
         Fault::new(ErrorCode::NotFound, format!("there is no source {name}"))
             .hint("list the sources with `holdfast source list`")
     })?;
-    if !wanted.is_empty() {
-        members.retain(|member| wanted.remove(&member.name));
+    if !requested.is_empty() {
+        members.retain(|member| requested.remove(&member.name));
     }
-    match wanted.first() {
+    match requested.first() {
         None => Ok((kind, members)),
         Some(missing) => Err(Fault::new(
             ErrorCode::NotFound,

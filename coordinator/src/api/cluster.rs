@@ -232,8 +232,8 @@ pub(super) fn merge(
     own: v1::ClusterStatusResponse,
     leaders: v1::ClusterStatusResponse,
 ) -> v1::ClusterStatusResponse {
-    let says_how_they_are = |it: &v1::Coordinator| !it.version.is_empty();
-    let coordinators = match leaders.coordinators.iter().any(says_how_they_are) {
+    let reports_health = |it: &v1::Coordinator| !it.version.is_empty();
+    let coordinators = match leaders.coordinators.iter().any(reports_health) {
         true => leaders.coordinators,
         // A leader of an earlier release reports only the coordinators' identities.
         false => {

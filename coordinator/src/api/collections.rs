@@ -175,7 +175,7 @@ pub(super) async fn show_chain(
     let read = read.map(|point| point.layers).unwrap_or_default();
     let mut layers = Vec::new();
     let mut findings = Findings::default();
-    let (mut room, mut files_left_out) = (MOST_FILES, 0u64);
+    let (mut room, mut files_left_out) = (MAX_LISTED_FILES, 0u64);
     for layer in chain.all_layers() {
         let check = request.check_files.then_some(&mut findings);
         let mut files = FileViews {
@@ -215,7 +215,7 @@ pub(super) async fn show_chain(
 }
 
 /// The maximum number of objects in one response. More would not fit into a message.
-const MOST_FILES: usize = 20_000;
+const MAX_LISTED_FILES: usize = 20_000;
 
 /// The objects of a layer, up to the remaining limit.
 struct FileViews {

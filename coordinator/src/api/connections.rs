@@ -20,7 +20,7 @@ const MAX_URI: usize = 32 << 10;
 /// The default number of bytes that a worker writes, as in CockroachDB.
 const TRANSFER: u64 = 32 << 20;
 /// The interval between checks that the queried worker is still connected.
-const GLANCE: Duration = Duration::from_millis(500);
+const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Stores a connection.
 pub(super) async fn put(
@@ -90,7 +90,7 @@ async fn swept(core: &Core, connection: &ConnectionName) {
     };
     let until = core.env.clock.monotonic().saturating_add(core.fence() * 2);
     while only_ended() && core.env.clock.monotonic() < until {
-        tokio::time::sleep(GLANCE).await;
+        tokio::time::sleep(WORKER_POLL_INTERVAL).await;
     }
 }
 
@@ -102,8 +102,8 @@ pub(super) fn list(core: &Core, name: &str) -> Result<v1::ListConnectionsRespons
     };
     let connections: Vec<v1::Connection> = core.replica.read(|ledger| {
         let all = ledger.connections();
-        let wanted = all.filter(|found| only.as_ref().is_none_or(|name| *name == found.name));
-        wanted.map(view).collect()
+        let matching = all.filter(|found| only.as_ref().is_none_or(|name| *name == found.name));
+        matching.map(view).collect()
     });
     match only {
         Some(name) if connections.is_empty() => Err(Fault::new(
@@ -291,7 +291,7 @@ async fn ask(
         return Err(gone());
     }
     loop {
-        match tokio::time::timeout(GLANCE, &mut question.answer).await {
+        match tokio::time::timeout(WORKER_POLL_INTERVAL, &mut question.answer).await {
             Ok(Ok(outcome)) => return outcome,
             Ok(Err(_)) => return Err(gone()),
             Err(_) if term.sessions.is_open(&one.worker, one.incarnation) => {}

@@ -72,7 +72,7 @@ pub(super) async fn drop_hold(
     }
     let warning = core
         .replica
-        .read(|ledger| ledger.hold(id).map(what_follows))
+        .read(|ledger| ledger.hold(id).map(drop_consequences))
         .unwrap_or_default();
     match core.replica.propose(Action::DropHold { hold: id }).await? {
         Outcome::Done => Ok(v1::DropHoldResponse {
@@ -142,7 +142,7 @@ async fn forget(core: &Core, left: Vec<FormerHold>) -> Result<v1::DropHoldRespon
     })
 }
 
-fn what_follows(hold: &HoldRecord) -> String {
+fn drop_consequences(hold: &HoldRecord) -> String {
     match &hold.chain {
         Some(chain) => format!(
             "the members of {} let the history go that chain {} in {} continues with: its next incremental is refused, and a \

@@ -268,17 +268,22 @@ fn running_view(ledger: &Ledger, task: &RunningTask, context: ViewContext<'_>) -
     let activity = context
         .term
         .and_then(|term| term.sessions.activity(&task.worker, task.task, epoch));
-    let idle_ms = activity
-        .as_ref()
-        .map_or_else(|| context.now.since(task.moved_at).0, |said| said.idle_ms);
+    let idle_ms = activity.as_ref().map_or_else(
+        || context.now.since(task.moved_at).0,
+        |activity_report| activity_report.idle_ms,
+    );
     v1::RunningTask {
         task: task.task.index,
         worker: task.worker.to_string(),
         epoch: epoch.0,
         relation: task.name.clone(),
         idle_ms,
-        step: activity.as_ref().and_then(|said| said.step.clone()),
-        doing: activity.map(|said| said.doing).unwrap_or_default(),
+        step: activity
+            .as_ref()
+            .and_then(|activity_report| activity_report.step.clone()),
+        doing: activity
+            .map(|activity_report| activity_report.doing)
+            .unwrap_or_default(),
     }
 }
 

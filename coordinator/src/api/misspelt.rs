@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::coordinator::Coordinator;
 
 /// The timeout for the check. It is short because a user is waiting.
-const PATIENCE: Duration = Duration::from_secs(3);
+const NAME_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Coordinator {
     /// Refuses names that no member of the source has. If some member does not respond in time,
@@ -29,7 +29,7 @@ impl Coordinator {
             members: Vec::new(),
             target: Some(target.clone()),
         };
-        let asking = tokio::time::timeout(PATIENCE, self.check_source(request));
+        let asking = tokio::time::timeout(NAME_CHECK_TIMEOUT, self.check_source(request));
         let Ok(Ok(answer)) = asking.await else {
             return Ok(());
         };

@@ -147,8 +147,8 @@ impl WatchState {
     /// Returns this node's view after the next change, or after a timeout.
     async fn own_view(&mut self) -> Result<v1::Job, Fault> {
         let silent = self.now().saturating_sub(self.shown_at);
-        let patience = LONGEST_SILENCE.saturating_sub(silent).max(SHORTEST_PAUSE);
-        let changed = tokio::time::timeout(patience, self.applied.changed()).await;
+        let max_wait = LONGEST_SILENCE.saturating_sub(silent).max(SHORTEST_PAUSE);
+        let changed = tokio::time::timeout(max_wait, self.applied.changed()).await;
         if matches!(changed, Ok(Err(_))) {
             return Err(Fault::new(
                 ErrorCode::Unavailable,

@@ -19,7 +19,7 @@ const MAX_HELD: usize = 2 * MAX_SLOTS as usize;
 /// The maximum length of a version string.
 const MAX_VERSION: usize = 128;
 /// The interval between checks whether the other process with the same id is still alive.
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const DUPLICATE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How late a dead process's in-flight messages may arrive. Only a later message proves that it is
 /// alive.
 const SETTLE: Duration = Duration::from_millis(500);
@@ -108,7 +108,7 @@ pub(super) async fn greet(
     if has_other_key {
         return Err(other_key(core, &announced.worker, cluster.is_some()));
     }
-    make_room(core, &present.term, &announced).await?;
+    evict_previous_process(core, &present.term, &announced).await?;
     register(core, &announced).await?;
     Ok((present, announced))
 }
@@ -125,7 +125,7 @@ fn shares_key(key: &ClusterKey, hello: &v1::Hello) -> bool {
 
 /// Ensures that no other process is registered under the worker's id. Expires the other process if
 /// it is gone, and refuses the newcomer if it is alive.
-async fn make_room(
+async fn evict_previous_process(
     core: &Core,
     term: &LeaderTerm,
     newcomer: &WorkerHello,
@@ -170,7 +170,7 @@ async fn make_room(
             term.sessions.forget(worker, other);
             continue;
         }
-        tokio::time::sleep(LOOK_PAUSE).await;
+        tokio::time::sleep(DUPLICATE_POLL_INTERVAL).await;
     }
 }
 

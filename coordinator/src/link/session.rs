@@ -42,7 +42,7 @@ pub(super) async fn run(
             ErrorCode::InvalidArgument,
             "a worker's stream must begin with a hello",
         );
-        say(&outbox, dismissed(&fault)).await;
+        send_to_worker(&outbox, dismissed(&fault)).await;
         return;
     };
     // The worker may disconnect while it waits for the other process with its id, and then needs no
@@ -56,10 +56,10 @@ pub(super) async fn run(
         Ok((present, announced)) => {
             converse(&core, &present, &announced, inbound, outbox, is_plaintext).await;
         }
-        Err(HelloError::NotLeader) => say(&outbox, not_leader(&core)).await,
+        Err(HelloError::NotLeader) => send_to_worker(&outbox, not_leader(&core)).await,
         Err(HelloError::Dismissed(fault)) => {
             tracing::warn!(%fault, "worker dismissed");
-            say(&outbox, dismissed(&fault)).await;
+            send_to_worker(&outbox, dismissed(&fault)).await;
         }
     }
 }
@@ -71,10 +71,10 @@ pub(super) async fn dismiss_plaintext(outbox: &Outbox) {
         "this cluster needs TLS, which release 0.1.0 does not have",
     )
     .hint("upgrade this worker");
-    say(outbox, dismissed(&fault)).await;
+    send_to_worker(outbox, dismissed(&fault)).await;
 }
 
-async fn say(outbox: &Outbox, body: Down) {
+async fn send_to_worker(outbox: &Outbox, body: Down) {
     // A send fails only if the worker is gone, so nothing is lost.
     let _ = outbox
         .send(Ok(v1::LeaderMessage {
@@ -109,7 +109,7 @@ async fn converse(
     let term = &present.term;
     let (worker, incarnation) = (&announced.worker, announced.incarnation);
     // Send the welcome before the session is registered, so that it is the worker's first message.
-    say(&outbox, welcome(core, announced)).await;
+    send_to_worker(&outbox, welcome(core, announced)).await;
     let now = core.env.clock.monotonic();
     let (id, closed) = term.sessions.open(worker, incarnation, outbox, now);
     tracing::debug!(%worker, incarnation = incarnation.0, "worker's stream begins");
@@ -128,7 +128,10 @@ async fn converse(
         }
         term.sessions
             .heard(worker, incarnation, core.env.clock.monotonic());
-        if hear(core, present, announced, message).await.is_break() {
+        if handle_worker_message(core, present, announced, message)
+            .await
+            .is_break()
+        {
             break;
         }
         // A report may have waited for a queue slot, which must not count as the worker's silence.
@@ -191,7 +194,7 @@ fn grant_again(core: &Core, present: &TermHandle, announced: &WorkerHello) {
 }
 
 /// Handles one message. Returns `Break` if the stream must end.
-async fn hear(
+async fn handle_worker_message(
     core: &Arc<Core>,
     present: &TermHandle,
     announced: &WorkerHello,
@@ -214,7 +217,7 @@ async fn hear(
             }
             ControlFlow::Continue(())
         }
-        Some(Up::Report(report)) => hear_report(core, present, announced, report).await,
+        Some(Up::Report(report)) => handle_task_report(core, present, announced, report).await,
         Some(Up::HoldDone(done)) => {
             match HoldAnswer::try_from(done) {
                 Ok(answer) => term.answer_hold(answer),
@@ -248,7 +251,7 @@ async fn hear(
     }
 }
 
-async fn hear_report(
+async fn handle_task_report(
     core: &Core,
     present: &TermHandle,
     announced: &WorkerHello,
@@ -283,7 +286,7 @@ async fn hear_report(
     };
     match report {
         Ok(report) => {
-            note_fate(core, &present.term, &announced.worker, &report);
+            record_task_outcome(core, &present.term, &announced.worker, &report);
             let incoming = IncomingReport {
                 worker: announced.worker.clone(),
                 incarnation: announced.incarnation,
@@ -326,7 +329,7 @@ async fn say_goodbye(core: &Core, present: &TermHandle, announced: &WorkerHello)
 }
 
 /// Records whether a worker's tasks for a member fail or make progress.
-fn note_fate(core: &Core, term: &LeaderTerm, worker: &WorkerId, report: &LeaseReport) {
+fn record_task_outcome(core: &Core, term: &LeaderTerm, worker: &WorkerId, report: &LeaseReport) {
     let task = report.lease.task;
     let has_failed = match &report.body {
         LeaseReportBody::Failed { fault } => fault.is_retryable(),

@@ -160,10 +160,10 @@ impl<'a> JobQueue<'a> {
     }
 }
 
-/// Assigns at most `most` ready tasks to workers with free slots. The result is deterministic, and
+/// Assigns at most `limit` ready tasks to workers with free slots. The result is deterministic, and
 /// independent of the order of `jobs` and `workers`.
 #[must_use]
-pub fn assign(jobs: &[JobDemand], workers: &[WorkerView], most: usize) -> Vec<Assignment> {
+pub fn assign(jobs: &[JobDemand], workers: &[WorkerView], limit: usize) -> Vec<Assignment> {
     let mut workers = workers.to_vec();
     let mut queues: BTreeMap<JobId, JobQueue<'_>> = jobs
         .iter()
@@ -171,7 +171,7 @@ pub fn assign(jobs: &[JobDemand], workers: &[WorkerView], most: usize) -> Vec<As
         .collect();
     let mut turns: BTreeSet<(u32, JobId)> = jobs.iter().map(|job| (job.running, job.job)).collect();
     let mut assignments = Vec::new();
-    while assignments.len() < most
+    while assignments.len() < limit
         && let Some((running, job)) = turns.pop_first()
     {
         let served = queues
@@ -369,10 +369,10 @@ mod tests {
         fn every_assignment_is_legal_and_none_is_missed(
             jobs in any_jobs(),
             workers in any_workers(),
-            most in 0usize..30,
+            limit in 0usize..30,
         ) {
-            let given = assign(&jobs, &workers, most);
-            prop_assert!(given.len() <= most);
+            let given = assign(&jobs, &workers, limit);
+            prop_assert!(given.len() <= limit);
             let tasks: BTreeSet<TaskId> = given.iter().map(|given| given.task).collect();
             prop_assert_eq!(tasks.len(), given.len(), "a task was given twice");
             let mut busy: BTreeMap<&WorkerId, u32> =
@@ -394,7 +394,7 @@ mod tests {
                             .iter()
                             .any(|worker| worker.id == to.worker && fits(worker, job, task))),
                         // No ready task is left unassigned while a suitable slot is free.
-                        None if given.len() < most => prop_assert!(!workers
+                        None if given.len() < limit => prop_assert!(!workers
                             .iter()
                             .any(|w| busy[&w.id] < w.slots && fits(w, job, task))),
                         None => {}

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// busy. For each of them, the worker keeps the changes from later layers on its disk.
 const RELATIONS: usize = 4;
 
-/// Chooses `wanted` of a member's ready spans: the next spans of the relations with the fewest
+/// Chooses `limit` of a member's ready spans: the next spans of the relations with the fewest
 /// leased spans. `leased` is the number of leased spans per relation.
 ///
 /// If several streams load one table, they extend it in turns and its rows are stored in a new
@@ -16,7 +16,7 @@ const RELATIONS: usize = 4;
 pub(crate) fn spread(
     ready: Vec<ReadyTask>,
     mut leased: BTreeMap<RelationId, usize>,
-    wanted: usize,
+    limit: usize,
 ) -> Vec<ReadyTask> {
     let mut ranked: Vec<(usize, ReadyTask)> = ready
         .into_iter()
@@ -34,7 +34,7 @@ pub(crate) fn spread(
         })
         .collect();
     ranked.sort_by_key(|(rank, _)| *rank);
-    let chosen = ranked.into_iter().take(wanted);
+    let chosen = ranked.into_iter().take(limit);
     chosen.map(|(_, task)| task).collect()
 }
 
@@ -61,12 +61,12 @@ mod tests {
             .collect()
     }
 
-    fn chosen(relations: &[u64], leased: &[u64], wanted: usize) -> Vec<u32> {
+    fn chosen(relations: &[u64], leased: &[u64], limit: usize) -> Vec<u32> {
         let mut counts = BTreeMap::new();
         for relation in leased {
             *counts.entry(RelationId(*relation)).or_default() += 1;
         }
-        let tasks = spread(spans(relations), counts, wanted);
+        let tasks = spread(spans(relations), counts, limit);
         tasks.iter().map(|task| task.task.index).collect()
     }
 

@@ -116,11 +116,11 @@ pub(crate) fn decide(chains: &[ChainFacts], rule: Rule, now: Timestamp) -> Vec<D
     chains.iter().map(decision).collect()
 }
 
-/// Limits the removals to the first `most` chains, and leaves the others for the next expiry.
-pub(crate) fn limit(decisions: &mut [Decision], most: usize) {
-    let too_many = decisions.iter_mut().filter(|it| it.goes()).skip(most);
+/// Limits the removals to the first `max_chains` chains, and leaves the others for the next expiry.
+pub(crate) fn limit(decisions: &mut [Decision], max_chains: usize) {
+    let too_many = decisions.iter_mut().filter(|it| it.goes()).skip(max_chains);
     for decision in too_many {
-        let what = format!("one expiry removes at most {most} chains: expire again");
+        let what = format!("one expiry removes at most {max_chains} chains: expire again");
         *decision = Decision::Stays(KeepReason::Obstacle(what));
     }
 }

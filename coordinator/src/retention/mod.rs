@@ -215,7 +215,7 @@ async fn look(
     }
     let lock_days = collection.location().stores().iter();
     let lock_days = lock_days.map(|store| store.lock_days()).max().unwrap_or(0);
-    let looks = summaries.into_iter().map(|chain| {
+    let inspections = summaries.into_iter().map(|chain| {
         let known = &known;
         let used = used(&chain.full);
         async move {
@@ -244,7 +244,7 @@ async fn look(
             })
         }
     });
-    let whole: Vec<StoredChain> = futures::stream::iter(looks)
+    let whole: Vec<StoredChain> = futures::stream::iter(inspections)
         .buffered(AT_ONCE)
         .try_collect()
         .await?;

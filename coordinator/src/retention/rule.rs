@@ -49,8 +49,8 @@ impl fmt::Display for Rule {
         let keep = self
             .keep_fulls
             .map(|keep| format!("KEEP LAST {keep} FULLS"));
-        let said: Vec<String> = before.into_iter().chain(keep).collect();
-        f.write_str(&said.join(" "))
+        let clauses: Vec<String> = before.into_iter().chain(keep).collect();
+        f.write_str(&clauses.join(" "))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::submit::earlier_job;
 
 /// How long to retry while an expired chain is still in use or the store is unreachable. Any chain
 /// that remains is removed after a later run.
-const PATIENCE: Millis = Millis(600_000);
+const EXPIRY_RETRY_PERIOD: Millis = Millis(600_000);
 
 /// A full schedule whose expiry is due.
 pub(crate) struct DueExpiry {
@@ -52,9 +52,9 @@ pub(crate) fn due_expiries(core: &Core) -> Vec<DueExpiry> {
 impl DueExpiry {
     /// Starts the job that removes the expired chains, if there are any.
     pub(crate) async fn look(&self, core: &Core) -> ExpiryOutcome {
-        let is_patient = core.env.clock.now().since(self.due) < PATIENCE;
+        let may_retry = core.env.clock.now().since(self.due) < EXPIRY_RETRY_PERIOD;
         let result = match self.expire(core).await {
-            Ok(ExpiryCheck::Waits(why)) if is_patient => return ExpiryOutcome::Again(why),
+            Ok(ExpiryCheck::Waits(why)) if may_retry => return ExpiryOutcome::Again(why),
             Ok(ExpiryCheck::Waits(_)) => LastExpiry::Nothing,
             Ok(ExpiryCheck::Told(result)) => result,
             // It is unknown whether a job exists. Retry without a time limit, because the request
@@ -64,7 +64,7 @@ impl DueExpiry {
             }
             // The store is unavailable, or another expiry is running in the collection.
             Err(fault)
-                if is_patient
+                if may_retry
                     && (fault.is_retryable() || fault.code == ErrorCode::FailedPrecondition) =>
             {
                 return ExpiryOutcome::Again(fault.to_string());

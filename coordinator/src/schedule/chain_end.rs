@@ -179,7 +179,7 @@ impl<'a> ChainEnds<'a> {
                 Timestamp::default()
             }
             Some(due) if last.is_none_or(|job| !self.has_incremental(job)) => {
-                rest_after(&record.cron, due, last.and_then(FullRun::of))
+                backoff_after_full(&record.cron, due, last.and_then(FullRun::of))
             }
             _ => Timestamp::default(),
         }
@@ -226,7 +226,7 @@ fn is_time_of(cron: &str, time: Timestamp) -> bool {
 
 /// Returns the end of the backoff after a full that was due at `due` and whose chain did not
 /// continue.
-fn rest_after(incrementals: &str, due: Timestamp, run: Option<FullRun>) -> Timestamp {
+fn backoff_after_full(incrementals: &str, due: Timestamp, run: Option<FullRun>) -> Timestamp {
     let cron = Cron::read(incrementals).ok();
     let next = cron.and_then(|cron| cron.next_after(due));
     let backed_off = run.map(|run| run.ended.plus(run.took)).unwrap_or_default();
@@ -255,7 +255,7 @@ mod tests {
             (run("08:50", 45), "09:35"),
             (run("12:05", 240), "16:05"),
         ] {
-            let found = rest_after("@hourly", at("08:05"), run);
+            let found = backoff_after_full("@hourly", at("08:05"), run);
             assert_eq!(found, at(expected), "{run:?}");
         }
     }

@@ -25,7 +25,7 @@ use crate::submit::{submit_scheduled, writer};
 /// How long a full waits for the last incremental to be submitted.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The interval between checks whether another incremental has ended.
-const LOOK: Duration = Duration::from_millis(500);
+const INCREMENTAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The step to take before a full's manifest is written.
 enum ClosingStep {
@@ -60,7 +60,7 @@ async fn take(core: &Core, full: JobId) -> Result<(), Fault> {
     loop {
         match core.replica.read(|ledger| next_step(ledger, full)) {
             ClosingStep::Nothing => return Ok(()),
-            ClosingStep::Wait => tokio::time::sleep(LOOK).await,
+            ClosingStep::Wait => tokio::time::sleep(INCREMENTAL_POLL_INTERVAL).await,
             ClosingStep::Take(last) => {
                 let job = Box::pin(last.submit(core)).await?;
                 let (schedule, chain) = (last.record.id, last.chain.as_str());

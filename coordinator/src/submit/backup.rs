@@ -21,7 +21,7 @@ use crate::location::Collection;
 
 /// The number of consecutive directories, ten milliseconds apart, that are tried for a backup as of
 /// now. Another backup may have just taken the first.
-const PLACES_TRIED: u32 = 20;
+const MAX_DIRECTORY_ATTEMPTS: u32 = 20;
 /// The time resolution of a directory's name.
 const PLACE_STEP: Millis = Millis(10);
 
@@ -376,7 +376,7 @@ async fn find_place(
     end: Hlc,
 ) -> Result<LayerDestination, Fault> {
     let mut end = end;
-    for _ in 0..PLACES_TRIED {
+    for _ in 0..MAX_DIRECTORY_ATTEMPTS {
         let place = LayerDestination {
             path: LayerPath::full(full_subdir(end.wall)),
             parent: None,

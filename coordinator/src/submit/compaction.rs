@@ -63,20 +63,20 @@ pub(super) async fn submit_compaction(
     submitted.ok_or_else(|| Fault::new(ErrorCode::Internal, "no layer was chosen"))
 }
 
-/// Accepts a compaction of a schedule's chain if one is due, that is, if at least `least` of its
+/// Accepts a compaction of a schedule's chain if one is due, that is, if at least `min_layers` of its
 /// newest layers have a similar size.
 pub(crate) async fn submit_due_compaction(
     core: &Core,
     request: v1::SubmitBackupRequest,
     former: Vec<KeyRing>,
-    least: usize,
+    min_layers: usize,
 ) -> Result<Option<v1::SubmitJobResponse>, Fault> {
     catch_up(core).await?;
     let parsed = CompactionRequest {
         former,
         ..CompactionRequest::read(core, request)?
     };
-    submit(core, parsed, |chain| Ok(chain.compact_due(least))).await
+    submit(core, parsed, |chain| Ok(chain.compact_due(min_layers))).await
 }
 
 /// Refuses the fields that control how a source is read. They have no meaning for a compaction, and

@@ -150,7 +150,7 @@ fn limit(
         Some(value) => {
             let bounds = match *legal.end() {
                 u64::MAX => format!("{} at least", legal.start()),
-                most => format!("{} to {most}", legal.start()),
+                max => format!("{} to {max}", legal.start()),
             };
             Err(Fault::new(
                 ErrorCode::InvalidArgument,

@@ -31,7 +31,7 @@ async fn scheduled(scene: &Scene, source: &str, revision_history: bool) {
 }
 
 /// Takes an incremental on the first full.
-async fn went_on(scene: &Scene) {
+async fn extend_first_chain(scene: &Scene) {
     run(scene, "INCREMENTAL").await;
     newest_has(scene, 2).await;
 }
@@ -78,7 +78,7 @@ fn a_full_follows_at_once_when_a_hold_is_gone() {
         register_shop(&scene).await;
         let worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
         scheduled(&scene, "shop", false).await;
-        went_on(&scene).await;
+        extend_first_chain(&scene).await;
         let hold = holds(&scene).await.remove(0);
         drop(worker);
         let idle = scene.worker("w-idle", EU, WorkerBehaviour::Idle(1)).await;
@@ -104,7 +104,7 @@ fn a_full_follows_at_once_when_an_incremental_finds_no_log() {
         register_shop(&scene).await;
         let worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
         scheduled(&scene, "shop", false).await;
-        went_on(&scene).await;
+        extend_first_chain(&scene).await;
         let hold = holds(&scene).await.remove(0);
         worker.seen.borrow_mut().emptied = Some(HoldId(hold.id));
         run(&scene, "INCREMENTAL").await;
@@ -166,7 +166,7 @@ async fn no_instant_is_lost(source: &str) {
     register_shop(&scene).await;
     let _worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
     scheduled(&scene, source, true).await;
-    went_on(&scene).await;
+    extend_first_chain(&scene).await;
     run(&scene, "FULL").await;
     let (older, newer) = until("both chains are whole", || async {
         let mut chains = scene.chains(VAULT).await;

@@ -144,7 +144,7 @@ fn check_target(last: &Layer, target: &Target) -> Result<(), Fault> {
                     // The log has all changes to its target, even though relations without rows are
                     // not listed.
                     || logged.as_ref().is_some_and(|target| target.covers(name))
-                    || comes_and_goes(previous, name)
+                    || covers_future_tables(previous, name)
             };
             match tables.iter().find(|name| !is_there(name)) {
                 None => Ok(()),
@@ -158,7 +158,7 @@ fn check_target(last: &Layer, target: &Target) -> Result<(), Fault> {
 
 /// Returns whether a layer covers a table, or all matches of a pattern, regardless of when they are
 /// created.
-fn comes_and_goes(previous: &Manifest, name: &TableName) -> bool {
+fn covers_future_tables(previous: &Manifest, name: &TableName) -> bool {
     let is_of_pattern = |target: &Target| match target {
         Target::Tables(tables) => {
             let mut patterns = tables.iter().filter(|table| table.is_pattern());

@@ -44,14 +44,14 @@ impl Chain {
         })
     }
 
-    /// Plans a compaction if a restore of the chain's end reads at least `least` recent layers of
+    /// Plans a compaction if a restore of the chain's end reads at least `min_layers` recent layers of
     /// similar size.
     ///
     /// Starting from the newest, it takes each layer that is not much larger than all newer ones
     /// together. A large merged layer is thus left alone until about as much new data exists, and a
     /// row is rewritten only each time the chain grows by some factor.
     #[must_use]
-    pub fn compact_due(&self, least: usize) -> Option<Compaction> {
+    pub fn compact_due(&self, min_layers: usize) -> Option<Compaction> {
         let way = self.shortest();
         let mut newer = 0u64;
         let mut count = 0usize;
@@ -63,7 +63,7 @@ impl Chain {
             newer = newer.saturating_add(size);
             count = count.saturating_add(1);
         }
-        let is_due = count >= least.max(2);
+        let is_due = count >= min_layers.max(2);
         is_due.then(|| self.merge(&way, count)).flatten()
     }
 
@@ -317,10 +317,10 @@ mod tests {
             (&[50, 40, 30, 20], 4, Some(4)),
             (&[9, 1, 0, 0], 4, Some(4)),
         ];
-        for (sizes, least, expected) in cases {
-            let due = sized(sizes).compact_due(least);
+        for (sizes, min_layers, expected) in cases {
+            let due = sized(sizes).compact_due(min_layers);
             let count = due.map(|due| due.layers.len());
-            assert_eq!(count, expected, "{sizes:?} by {least}");
+            assert_eq!(count, expected, "{sizes:?} by {min_layers}");
         }
     }
 

@@ -7,10 +7,10 @@ use super::restore::LayerContents;
 use super::{Chain, Layer};
 
 /// The minimum similarity, from 0 to 1, of a suggested name.
-const ALIKE: f64 = 0.8;
+const MIN_NAME_SIMILARITY: f64 = 0.8;
 
 /// The maximum number of suggested names.
-const MOST_ALIKE: usize = 3;
+const MAX_SUGGESTED_NAMES: usize = 3;
 
 impl Chain {
     /// Returns the newest layer end at which the members together have the whole target. An empty
@@ -87,10 +87,11 @@ impl Chain {
             let likeness = strsim::jaro_winkler(&meant.to_lowercase(), &own.to_lowercase());
             (likeness, name)
         });
-        let mut alike: Vec<(f64, String)> =
-            alike.filter(|(likeness, _)| *likeness >= ALIKE).collect();
+        let mut alike: Vec<(f64, String)> = alike
+            .filter(|(likeness, _)| *likeness >= MIN_NAME_SIMILARITY)
+            .collect();
         alike.sort_by(|(left, _), (right, _)| right.total_cmp(left));
-        let alike = alike.into_iter().take(MOST_ALIKE);
+        let alike = alike.into_iter().take(MAX_SUGGESTED_NAMES);
         alike.map(|(_, name)| name).collect()
     }
 }

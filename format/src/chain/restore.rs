@@ -102,8 +102,8 @@ impl Chain {
                 .map(|layer| &layer.manifest),
             at: point.at,
         };
-        let wanted = there.resolve(target)?;
-        let covered = TargetIndex::of(&wanted);
+        let selected = there.resolve(target)?;
+        let covered = TargetIndex::of(&selected);
         let members = layer.manifest.members.iter().enumerate();
         let members = members
             .map(|(index, member)| MemberPlan {
@@ -128,7 +128,7 @@ impl Chain {
                 .iter()
                 .map(|layer| (layer.manifest.path.clone(), layer.digest))
                 .collect(),
-            databases: match &wanted {
+            databases: match &selected {
                 Target::Databases(names) => names.clone(),
                 Target::Source => there.databases().into_iter().collect(),
                 Target::Tables(_) => Vec::new(),
@@ -272,15 +272,15 @@ impl<'chain> LayerContents<'chain> {
     fn resolve_tables(&self, names: &[TableName]) -> Result<Target, Fault> {
         let held = self.relations().map(|held| &held.name);
         let held: BTreeSet<&TableName> = held.filter(|name| !name.is_database()).collect();
-        let mut wanted: BTreeSet<&TableName> = BTreeSet::new();
+        let mut selected: BTreeSet<&TableName> = BTreeSet::new();
         for name in names {
-            let before = wanted.len();
+            let before = selected.len();
             match name.is_pattern() {
-                true => wanted.extend(held.iter().filter(|table| name.covers(table))),
-                false => wanted.extend(held.get(name)),
+                true => selected.extend(held.iter().filter(|table| name.covers(table))),
+                false => selected.extend(held.get(name)),
             }
             if name.is_pattern() && !self.holds_all_of(name) {
-                if wanted.len() == before {
+                if selected.len() == before {
                     self.check_database(&name.database)?;
                 }
                 return Err(Fault::new(
@@ -292,7 +292,7 @@ impl<'chain> LayerContents<'chain> {
             let is_there = match name.is_pattern() {
                 // A pattern for a whole database may match no tables.
                 true => name.table == "*" || held.iter().any(|table| name.covers(table)),
-                false => wanted.contains(name),
+                false => selected.contains(name),
             };
             if !is_there {
                 let known = |manifest: &Manifest| {
@@ -304,7 +304,7 @@ impl<'chain> LayerContents<'chain> {
                 return Err(self.missing(name, known));
             }
         }
-        Ok(Target::Tables(wanted.into_iter().cloned().collect()))
+        Ok(Target::Tables(selected.into_iter().cloned().collect()))
     }
 
     /// Returns whether the layer holds every table that matches a pattern.
@@ -315,7 +315,7 @@ impl<'chain> LayerContents<'chain> {
     }
 
     /// Returns a hint that gives a time at which the missing object exists.
-    fn when_there(&self, name: &TableName) -> String {
+    fn other_time_hint(&self, name: &TableName) -> String {
         let target = match name.is_database() {
             true => Target::Databases(vec![name.database.clone()]),
             false => Target::Tables(vec![name.clone()]),
@@ -345,7 +345,7 @@ impl<'chain> LayerContents<'chain> {
                     show_position(self.at)
                 ),
             )
-            .hint(self.when_there(name))
+            .hint(self.other_time_hint(name))
         } else {
             Fault::new(
                 ErrorCode::NotFound,

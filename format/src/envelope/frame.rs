@@ -187,9 +187,9 @@ impl Frame {
     /// # Errors
     /// `Corrupted` if the bytes differ from those sealed at this offset of this object.
     pub fn open(&self, clear: &Range<u64>, stored: Bytes) -> Result<Bytes, Fault> {
-        let wanted = clear.end.saturating_sub(clear.start);
+        let range_length = clear.end.saturating_sub(clear.start);
         let Some(sealed) = &self.sealed else {
-            return match stored.len() as u64 == wanted {
+            return match stored.len() as u64 == range_length {
                 // The first bytes show whether the object needs a key.
                 true if clear.start == 0 && stored.starts_with(MAGIC) => Err(needs_key(&self.path)),
                 true => Ok(stored),
@@ -227,7 +227,7 @@ impl Frame {
             .start
             .saturating_sub(chunks.start.saturating_mul(CHUNK));
         let range = usize::try_from(start).unwrap_or(usize::MAX)
-            ..usize::try_from(start.saturating_add(wanted)).unwrap_or(usize::MAX);
+            ..usize::try_from(start.saturating_add(range_length)).unwrap_or(usize::MAX);
         match range.end <= opened.len() {
             true => Ok(opened.freeze().slice(range)),
             false => Err(self.damaged("it is shorter than its manifest says")),

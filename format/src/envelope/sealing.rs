@@ -77,8 +77,8 @@ pub(super) fn seal(
     hasher.update(&head);
     let count = chunks(length);
     let mut pieces = vec![Bytes::from(head)];
-    let room = usize::try_from(TAG.saturating_mul(count)).unwrap_or_default();
-    let mut tags = BytesMut::with_capacity(room);
+    let tags_length = usize::try_from(TAG.saturating_mul(count)).unwrap_or_default();
+    let mut tags = BytesMut::with_capacity(tags_length);
     for index in 0..count {
         let mut sealed = content.take(chunk);
         let is_last = index.saturating_add(1) == count;

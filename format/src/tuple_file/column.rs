@@ -80,11 +80,11 @@ impl ColumnBuilder {
     }
 
     /// Resets the builder for the next block. Keeps the buffers, unless a long row grew them beyond
-    /// `ordinary` bytes.
-    pub(super) fn clear(&mut self, ordinary: usize) {
+    /// `max_capacity` bytes.
+    pub(super) fn clear(&mut self, max_capacity: usize) {
         self.lengths.clear();
         self.data.clear();
-        if self.data.capacity() > ordinary {
+        if self.data.capacity() > max_capacity {
             self.data = Vec::new();
         }
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::Range;
 
 use super::assemble::assemble;
-use super::index::least_length;
+use super::index::min_rows_length;
 use super::recoded::{self, Recoding};
 use super::{
     BLOCK_SIZE, FORM, MAX_SHUFFLED_WIDTH, NULL, STREAM_ZSTD, TupleBlock, TupleIndex, TupleRows,
@@ -91,7 +91,7 @@ impl TupleIndex {
         let mut budget = block
             .logical
             .0
-            .checked_sub(least_length(block.rows.0, self.columns()))
+            .checked_sub(min_rows_length(block.rows.0, self.columns()))
             .and_then(|bytes| usize::try_from(bytes).ok())
             .ok_or_else(|| FORM.damaged("a block's lengths are impossible"))?;
         let count = usize::from(self.columns());

@@ -8,7 +8,7 @@ const MAX_LENGTH: usize = 32;
 /// The maximum value length that a reader accepts.
 pub(super) const MAX_READ_LENGTH: usize = 255;
 /// The minimum number of rows per distinct value.
-const LEAST_REPEATED: usize = 4;
+const MIN_ROWS_PER_VALUE: usize = 4;
 /// The number of hash table slots, several per entry.
 const TABLE: usize = 1024;
 
@@ -27,22 +27,24 @@ impl<'a> Dictionary<'a> {
         indices: &mut Vec<u8>,
     ) -> Option<Self> {
         indices.clear();
-        let most = (rows / LEAST_REPEATED).min(MAX_ENTRIES);
+        let max_entries = (rows / MIN_ROWS_PER_VALUE).min(MAX_ENTRIES);
         let mut entries: Vec<&[u8]> = Vec::new();
         // A slot holds the entry's index plus one; 0 is a free slot.
         let mut table = [0u16; TABLE];
         for field in fields {
-            let mut place = hash(field);
+            let mut slot = hash(field);
             let number = loop {
-                place %= TABLE;
-                let known = table.get(place).copied().unwrap_or(0);
+                slot %= TABLE;
+                let known = table.get(slot).copied().unwrap_or(0);
                 match usize::from(known).checked_sub(1) {
                     Some(number) if entries.get(number) == Some(&field) => break number,
-                    Some(_) => place = place.wrapping_add(1),
-                    None if entries.len() >= most || field.len() > MAX_LENGTH => return None,
+                    Some(_) => slot = slot.wrapping_add(1),
+                    None if entries.len() >= max_entries || field.len() > MAX_LENGTH => {
+                        return None;
+                    }
                     None => {
                         entries.push(field);
-                        if let Some(free) = table.get_mut(place) {
+                        if let Some(free) = table.get_mut(slot) {
                             *free = entries.len() as u16;
                         }
                         break entries.len().wrapping_sub(1);

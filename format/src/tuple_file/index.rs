@@ -137,7 +137,7 @@ impl TupleIndex {
 }
 
 /// Returns the minimum length of `rows` rows, which is reached when all fields are null.
-pub(super) fn least_length(rows: u64, columns: u16) -> u64 {
+pub(super) fn min_rows_length(rows: u64, columns: u16) -> u64 {
     let row = u64::from(columns)
         .saturating_mul(LENGTH_LENGTH as u64)
         .saturating_add(COUNT_LENGTH as u64);
@@ -152,7 +152,7 @@ fn parse_block(decoder: &mut Decoder<'_>, offset: u64, columns: u16) -> Result<T
     let is_sane = stored as usize <= MAX_STORED_LENGTH
         && logical as usize <= MAX_BLOCK_LENGTH
         && (1..=MAX_BLOCK_ROWS).contains(&rows)
-        && u64::from(logical) >= least_length(u64::from(rows), columns);
+        && u64::from(logical) >= min_rows_length(u64::from(rows), columns);
     if !is_sane {
         return Err(decoder.damaged("a block's lengths are impossible"));
     }

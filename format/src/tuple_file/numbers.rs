@@ -13,7 +13,7 @@ const DELTA: u8 = 1 << 4;
 const MAX_SIZE: u8 = 8;
 /// The bits that deltas must save per number. Deltas of random numbers are about as long as the
 /// numbers.
-const LEAST_GAIN: u64 = 2;
+const MIN_DELTA_GAIN_BITS: u64 = 2;
 
 /// How the numbers of a column are packed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Packing {
             differences = differences.wrapping_add(bits(zigzag(number.wrapping_sub(before))));
             before = *number;
         }
-        let margin = LEAST_GAIN.wrapping_mul(numbers.len() as u64);
+        let margin = MIN_DELTA_GAIN_BITS.wrapping_mul(numbers.len() as u64);
         let is_delta = differences.saturating_add(margin) < direct;
         if is_delta {
             let mut before = 0u64;

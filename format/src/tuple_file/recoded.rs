@@ -13,7 +13,7 @@ use super::{FORM, NULL, head};
 use crate::wire::Encoder;
 
 /// The minimum number of rows that makes recoding worthwhile.
-const LEAST_ROWS: usize = 16;
+const MIN_RECODED_ROWS: usize = 16;
 
 /// How the fields of a column are recoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(super) fn write(
 ) -> Result<bool, Fault> {
     let rows = column.present(found);
     // Flags and the smallest integers are short enough already.
-    if rows < LEAST_ROWS || (found.shortest == found.longest && found.longest < 3) {
+    if rows < MIN_RECODED_ROWS || (found.shortest == found.longest && found.longest < 3) {
         return Ok(false);
     }
     let mut list = Encoder::default();

@@ -7,9 +7,9 @@ use super::words::{MOST_ENTRIES, PROBES, Pieces, WordKey, hash};
 const FEW: usize = 32;
 /// The minimum bytes of text per byte of the list. The list is stored with every text, and readers
 /// reject a list that is longer than its text.
-const LEAST_TEXT: usize = 16;
+const MIN_TEXT_PER_LIST_BYTE: usize = 16;
 /// The base-2 logarithm of the minimum table size.
-const LEAST_BITS: u32 = 6;
+const MIN_LIST_TABLE_BITS: u32 = 6;
 /// Lists shorter than about 2 to this power get more table slots per word.
 const ROOMY_BITS: u32 = 10;
 
@@ -29,9 +29,9 @@ pub(super) struct WordList {
 
 impl WordList {
     /// Returns whether the list is worth trying for a text of `text` bytes.
-    pub(super) fn may_do(&self, text: usize) -> bool {
+    pub(super) fn is_worth_trying(&self, text: usize) -> bool {
         let length = self.entries.length();
-        length > 0 && length.saturating_mul(LEAST_TEXT) <= text && !self.is_short_lived
+        length > 0 && length.saturating_mul(MIN_TEXT_PER_LIST_BYTE) <= text && !self.is_short_lived
     }
 
     /// Records that the list was built from a text of `words` words, and misses `strays` of them.
@@ -45,10 +45,10 @@ impl WordList {
         if !self.table.is_empty() {
             return;
         }
-        let wanted = usize::BITS.wrapping_sub(self.entries.len().leading_zeros());
+        let list_bits = usize::BITS.wrapping_sub(self.entries.len().leading_zeros());
         // More slots mean fewer collisions, but the table should fit in the CPU cache.
-        let more = if wanted < ROOMY_BITS { 3 } else { 1 };
-        self.bits = wanted.saturating_add(more).max(LEAST_BITS);
+        let more = if list_bits < ROOMY_BITS { 3 } else { 1 };
+        self.bits = list_bits.saturating_add(more).max(MIN_LIST_TABLE_BITS);
         self.table = vec![(0, 0); 1 << self.bits];
         let mask = self.table.len().wrapping_sub(1);
         for (code, key) in self.entries.keys().enumerate() {
@@ -93,8 +93,8 @@ impl WordList {
     pub(super) fn does(&mut self, words: usize, strays: usize) -> bool {
         let (own_words, own_strays) = self.made_of;
         let expected = own_strays.saturating_mul(words).checked_div(own_words);
-        let most = expected.unwrap_or(0).saturating_add(words / FEW);
-        self.is_short_lived = strays > most;
+        let max_strays = expected.unwrap_or(0).saturating_add(words / FEW);
+        self.is_short_lived = strays > max_strays;
         !self.is_short_lived
     }
 }

@@ -22,25 +22,25 @@ pub(super) const MOST_ENTRIES: usize = SHORT + 31 * 256;
 /// The first byte of a word that is not in the list.
 const STRAY: u8 = 255;
 /// The maximum number of distinct words that are counted. Further words are stored as literals.
-const MOST_KNOWN: usize = 1 << 15;
+const MAX_COUNTED_WORDS: usize = 1 << 15;
 /// The base-2 logarithm of the minimum and maximum size of the word table.
-const LEAST_BITS: u32 = 8;
-const MOST_BITS: u32 = 16;
+const MIN_TABLE_BITS: u32 = 8;
+const MAX_TABLE_BITS: u32 = 16;
 /// The number of slots probed for a word.
 pub(super) const PROBES: usize = 4;
 /// The number given to a word that is not counted.
 const UNKNOWN: u16 = u16::MAX;
 /// The minimum occurrences of a listed word, in a short text.
-const LEAST_COUNT: u32 = 2;
+const MIN_WORD_COUNT: u32 = 2;
 /// In a longer text, a listed word must occur once in this many words. Rarer words are about as
 /// short as literals, and a list without them suits the next text.
 const SELDOM: usize = 1 << 13;
 /// The size of the sample that decides the encoding of a text, in bytes.
 const SAMPLE: usize = 256 << 10;
 /// The maximum length of a text to split, because each word needs a few bytes of memory.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_TEXT_BYTES: usize = 32 << 20;
 /// The minimum length of a text for which a word list is worthwhile.
-const LEAST_BYTES: usize = 512;
+const MIN_TEXT_BYTES: usize = 512;
 
 /// The number of bytes scanned for word starts at once.
 const CHUNK: usize = 64;
@@ -103,15 +103,15 @@ impl EncodedText {
         self.firsts.resize(text, 0);
     }
 
-    /// Encodes the word at position `spoken` as its list index, or as a literal if it is not
+    /// Encodes the word at position `word_index` as its list index, or as a literal if it is not
     /// listed.
     #[inline]
-    fn say(&mut self, spoken: usize, code: usize, key: impl FnOnce() -> WordKey) {
+    fn encode_word(&mut self, word_index: usize, code: usize, key: impl FnOnce() -> WordKey) {
         let first = match code {
             0..SHORT => code as u8,
-            _ => self.say_more(code, key),
+            _ => self.encode_rare_word(code, key),
         };
-        if let Some(place) = self.firsts.get_mut(spoken) {
+        if let Some(place) = self.firsts.get_mut(word_index) {
             *place = first;
         }
     }
@@ -119,7 +119,7 @@ impl EncodedText {
     /// Stores a word's second byte or literal, and returns its first byte. Not inlined, to keep the
     /// common path short.
     #[inline(never)]
-    fn say_more(&mut self, code: usize, key: impl FnOnce() -> WordKey) -> u8 {
+    fn encode_rare_word(&mut self, code: usize, key: impl FnOnce() -> WordKey) -> u8 {
         if code >= MOST_ENTRIES {
             self.strays.push(key());
             return STRAY;
@@ -129,9 +129,9 @@ impl EncodedText {
         SHORT.wrapping_add(beyond >> 8) as u8
     }
 
-    /// Ends the text after `spoken` words.
-    fn close(&mut self, spoken: usize) {
-        self.firsts.truncate(spoken);
+    /// Ends the text after `word_index` words.
+    fn close(&mut self, word_index: usize) {
+        self.firsts.truncate(word_index);
     }
 }
 
@@ -204,8 +204,8 @@ impl Words {
         self.write(&sample, &mut list, compressor, &mut by_words)?;
         // Splitting costs about as much time as it saves in zstd, so a small gain is not
         // worthwhile.
-        let most = plain.len().saturating_sub(plain.len().div_ceil(8));
-        Ok(by_words.len() < most)
+        let max_length = plain.len().saturating_sub(plain.len().div_ceil(8));
+        Ok(by_words.len() < max_length)
     }
 
     /// Writes a text with word encoding. `list` comes from the previous text, and is rebuilt if it
@@ -217,7 +217,7 @@ impl Words {
         compressor: &mut Compressor,
         stored: &mut Vec<u8>,
     ) -> Result<(), Fault> {
-        if !(list.may_do(text.data.len()) && self.say_by(list, text)) {
+        if !(list.is_worth_trying(text.data.len()) && self.encode_with_list(list, text)) {
             self.split(text);
             self.rank(&mut list.entries);
             self.spell();
@@ -248,24 +248,24 @@ impl Words {
     }
 
     /// Encodes a text with another text's list. Returns `false` if the list misses too many words.
-    fn say_by(&mut self, list: &mut WordList, text: &Trial<'_>) -> bool {
+    fn encode_with_list(&mut self, list: &mut WordList, text: &Trial<'_>) -> bool {
         list.open();
         let said = &mut self.said;
         said.open(text.data.len());
-        let mut spoken = 0usize;
+        let mut word_index = 0usize;
         each_word(text, |key| {
-            said.say(spoken, list.place(key), || key);
-            spoken = spoken.wrapping_add(1);
+            said.encode_word(word_index, list.place(key), || key);
+            word_index = word_index.wrapping_add(1);
         });
-        said.close(spoken);
+        said.close(word_index);
         list.does(said.firsts.len(), said.strays.len())
     }
 
     /// Finds the words, and counts them.
     fn split(&mut self, text: &Trial<'_>) {
         // Use one slot per four bytes, about twice the possible number of distinct words.
-        let wanted = usize::BITS.wrapping_sub((text.data.len() >> 2).leading_zeros());
-        self.bits = wanted.clamp(LEAST_BITS, MOST_BITS);
+        let size_bits = usize::BITS.wrapping_sub((text.data.len() >> 2).leading_zeros());
+        self.bits = size_bits.clamp(MIN_TABLE_BITS, MAX_TABLE_BITS);
         self.table.clear();
         self.table.resize(1 << self.bits, WordEntry::default());
         self.places.clear();
@@ -295,7 +295,7 @@ impl Words {
                 return known.number;
             }
             if known.key == 0 {
-                if self.places.len() >= MOST_KNOWN {
+                if self.places.len() >= MAX_COUNTED_WORDS {
                     break;
                 }
                 *known = WordEntry {
@@ -318,7 +318,7 @@ impl Words {
             known.copied().unwrap_or_default()
         };
         let least = (self.numbers.len() / SELDOM) as u32;
-        let least = least.max(LEAST_COUNT);
+        let least = least.max(MIN_WORD_COUNT);
         let mut order: Vec<(Reverse<u32>, u16)> = (0..self.places.len() as u16)
             .map(|number| (Reverse(known(number).count), number))
             .filter(|(count, _)| count.0 >= least)
@@ -340,10 +340,10 @@ impl Words {
     fn spell(&mut self) {
         self.said.open(self.numbers.len());
         let mut unknown = self.unknown.iter();
-        for (spoken, number) in self.numbers.iter().enumerate() {
+        for (word_index, number) in self.numbers.iter().enumerate() {
             let code = self.codes.get(usize::from(*number)).copied();
             let code = usize::from(code.unwrap_or(UNKNOWN));
-            self.said.say(spoken, code, || {
+            self.said.encode_word(word_index, code, || {
                 let key = match *number {
                     UNKNOWN => unknown.next().copied(),
                     number => {
@@ -408,7 +408,7 @@ pub(super) fn hash(key: WordKey, bits: u32) -> usize {
 
 /// Returns whether a text's length allows splitting.
 pub(super) fn fits(data: &[u8]) -> bool {
-    (LEAST_BYTES..=MOST_BYTES).contains(&data.len())
+    (MIN_TEXT_BYTES..=MAX_TEXT_BYTES).contains(&data.len())
 }
 
 /// Returns a bitmap of the letters and digits from offset `at`, lowest bit first.
@@ -527,7 +527,7 @@ pub(super) fn read(
 }
 
 /// Reads literal words.
-fn pieces(source: &mut BlockInput<'_>, count: usize, most: usize) -> Result<Pieces, Fault> {
+fn pieces(source: &mut BlockInput<'_>, count: usize, max_length: usize) -> Result<Pieces, Fault> {
     let mut pieces = Pieces::default();
     source.fill(count, &mut pieces.lengths)?;
     let mut lengths = pieces.lengths.iter();
@@ -540,7 +540,7 @@ fn pieces(source: &mut BlockInput<'_>, count: usize, most: usize) -> Result<Piec
         .map(|length| usize::from(*length))
         .sum();
     // Every listed or literal word occurs in the text.
-    if total > most {
+    if total > max_length {
         return Err(too_long());
     }
     source.fill(total, &mut pieces.bytes)?;

@@ -228,7 +228,7 @@ impl Aws {
     async fn call(&self, action: &str, body: serde_json::Value) -> Result<KmsResponse, Fault> {
         let credential = self.credential().await?;
         let body = Zeroizing::new(body.to_string());
-        let who = self.key.label();
+        let label = self.key.label();
         let target = format!("TrentService.{action}");
         let make = || {
             let headers = [
@@ -240,44 +240,44 @@ impl Aws {
             sign(&mut request, &credential, "kms", &self.key.region)?;
             Ok(request)
         };
-        self.kms_client.ask(&who, &AWS_KMS, make).await
+        self.kms_client.ask(&label, &AWS_KMS, make).await
     }
 }
 
 #[async_trait]
 impl Kms for Aws {
     async fn wrap(&self, context: &str, key: &[u8; 32]) -> Result<Bytes, Fault> {
-        let who = self.key.label();
+        let label = self.key.label();
         let body = json!({
             "KeyId": self.key.key,
             "Plaintext": to_base64(key).as_str(),
             "EncryptionContext": { CONTEXT: context },
         });
-        let answer = self.call("Encrypt", body).await?;
-        if !answer.is_success() {
-            return Err(refused(&who, "wrap a key", &AWS_KMS, &answer));
+        let response = self.call("Encrypt", body).await?;
+        if !response.is_success() {
+            return Err(refused(&label, "wrap a key", &AWS_KMS, &response));
         }
         wrapped(
-            &who,
-            &answer.json::<AwsEncryptResponse>(&who)?.ciphertext_blob,
+            &label,
+            &response.json::<AwsEncryptResponse>(&label)?.ciphertext_blob,
         )
     }
 
     async fn unwrap(&self, context: &str, wrapped: &[u8]) -> Result<UnwrapOutcome, Fault> {
-        let who = self.key.label();
+        let label = self.key.label();
         let body = json!({
             "KeyId": self.key.key,
             "CiphertextBlob": to_base64(wrapped).as_str(),
             "EncryptionContext": { CONTEXT: context },
         });
-        let answer = self.call("Decrypt", body).await?;
-        if answer.is_success() {
-            let decrypted: AwsDecryptResponse = answer.json(&who)?;
-            return from_base64(&who, decrypted.plaintext.expose()).map(UnwrapOutcome::Key);
+        let response = self.call("Decrypt", body).await?;
+        if response.is_success() {
+            let decrypted: AwsDecryptResponse = response.json(&label)?;
+            return from_base64(&label, decrypted.plaintext.expose()).map(UnwrapOutcome::Key);
         }
-        match AWS_KMS.meaning(&answer) {
+        match AWS_KMS.meaning(&response) {
             ErrorClass::NotMine => Ok(UnwrapOutcome::NotMine),
-            _ => Err(refused(&who, "unwrap a key", &AWS_KMS, &answer)),
+            _ => Err(refused(&label, "unwrap a key", &AWS_KMS, &response)),
         }
     }
 }

@@ -174,9 +174,9 @@ struct KeyOperationResponse {
 
 impl Azure {
     async fn token(&self) -> Result<Secret, Fault> {
-        let who = self.key.label();
+        let label = self.key.label();
         let resource = format!("https://{}", self.key.domain);
-        let answer = match &self.key.login {
+        let response = match &self.key.login {
             AzureLogin::Implicit => {
                 let uri = format!("{MACHINE}{resource}");
                 let headers = [("metadata", "true")];
@@ -204,13 +204,13 @@ impl Azure {
                 ]);
                 let headers = [("content-type", "application/x-www-form-urlencoded")];
                 let make = || request(Method::POST, &uri, &headers, body.as_str().to_owned());
-                self.login_client.ask(&who, &AZURE_LOGIN, make).await?
+                self.login_client.ask(&label, &AZURE_LOGIN, make).await?
             }
         };
-        if !answer.is_success() {
-            return Err(refused(&who, "log in", &AZURE_LOGIN, &answer));
+        if !response.is_success() {
+            return Err(refused(&label, "log in", &AZURE_LOGIN, &response));
         }
-        Ok(answer.json::<Token>(&who)?.access_token)
+        Ok(response.json::<Token>(&label)?.access_token)
     }
 
     async fn call(&self, action: &str, value: &[u8]) -> Result<KmsResponse, Fault> {
@@ -234,8 +234,8 @@ impl Azure {
         self.kms_client.ask(&key.label(), &AZURE_VAULT, make).await
     }
 
-    fn value(&self, answer: &KmsResponse) -> Result<Zeroizing<Vec<u8>>, Fault> {
-        let done: KeyOperationResponse = answer.json(&self.key.label())?;
+    fn value(&self, response: &KmsResponse) -> Result<Zeroizing<Vec<u8>>, Fault> {
+        let done: KeyOperationResponse = response.json(&self.key.label())?;
         let value = URL_SAFE_NO_PAD.decode(done.value.expose().trim_end_matches('='));
         value.map(Zeroizing::new).map_err(|_| {
             Fault::new(
@@ -254,30 +254,30 @@ impl Kms for Azure {
     /// RSA-OAEP binds no context. The key's id and the signature of the key info object bind the
     /// key to its chain.
     async fn wrap(&self, _context: &str, key: &[u8; 32]) -> Result<Bytes, Fault> {
-        let answer = self.call("wrapkey", key).await?;
-        if !answer.is_success() {
+        let response = self.call("wrapkey", key).await?;
+        if !response.is_success() {
             return Err(refused(
                 &self.key.label(),
                 "wrap a key",
                 &AZURE_VAULT,
-                &answer,
+                &response,
             ));
         }
-        Ok(Bytes::copy_from_slice(&self.value(&answer)?))
+        Ok(Bytes::copy_from_slice(&self.value(&response)?))
     }
 
     async fn unwrap(&self, _context: &str, wrapped: &[u8]) -> Result<UnwrapOutcome, Fault> {
-        let answer = self.call("unwrapkey", wrapped).await?;
-        if answer.is_success() {
-            return self.value(&answer).map(UnwrapOutcome::Key);
+        let response = self.call("unwrapkey", wrapped).await?;
+        if response.is_success() {
+            return self.value(&response).map(UnwrapOutcome::Key);
         }
-        match AZURE_VAULT.meaning(&answer) {
+        match AZURE_VAULT.meaning(&response) {
             ErrorClass::NotMine => Ok(UnwrapOutcome::NotMine),
             _ => Err(refused(
                 &self.key.label(),
                 "unwrap a key",
                 &AZURE_VAULT,
-                &answer,
+                &response,
             )),
         }
     }

@@ -29,7 +29,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// The timeout for one attempt.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// The maximum length of a response, in bytes.
-const MAX_ANSWER: usize = 256 << 10;
+const MAX_RESPONSE_LENGTH: usize = 256 << 10;
 /// The credentials for URIs with `AUTH=implicit`, and the client that reaches services.
 pub(crate) struct KmsEnvironment {
     /// The Vault token from the process's environment.
@@ -128,7 +128,7 @@ impl KmsClient {
     pub(super) async fn ask(
         &self,
         who: &str,
-        answers: &ErrorTable,
+        error_table: &ErrorTable,
         request: impl Fn() -> Result<HttpRequest, Fault>,
     ) -> Result<KmsResponse, Fault> {
         let mut pause = FIRST_PAUSE;
@@ -140,7 +140,9 @@ impl KmsClient {
             };
             let why = match answer {
                 Ok(answer) if answer.is_success() => return Ok(answer),
-                Ok(answer) if answers.meaning(&answer) != ErrorClass::Busy => return Ok(answer),
+                Ok(answer) if error_table.meaning(&answer) != ErrorClass::Busy => {
+                    return Ok(answer);
+                }
                 Ok(answer) => format!("it answers {} {}", answer.status, answer.words()),
                 Err(error) => match policy_error(&*error) {
                     Some(fault) => return Err(fault.context(who)),
@@ -172,7 +174,7 @@ impl KmsClient {
         let mut body = BytesMut::new();
         while let Some(piece) = stream.try_next().await? {
             body.extend_from_slice(&piece);
-            if body.len() > MAX_ANSWER {
+            if body.len() > MAX_RESPONSE_LENGTH {
                 return Err("its answer is too long".into());
             }
         }
@@ -217,8 +219,13 @@ pub(crate) fn request(
 }
 
 /// Builds the error for a refused request.
-pub(super) fn refused(who: &str, what: &str, answers: &ErrorTable, answer: &KmsResponse) -> Fault {
-    let hint = match answers.meaning(answer) {
+pub(super) fn refused(
+    who: &str,
+    what: &str,
+    error_table: &ErrorTable,
+    answer: &KmsResponse,
+) -> Fault {
+    let hint = match error_table.meaning(answer) {
         ErrorClass::KeyUnusable => {
             "the key is disabled, expired or to be deleted: enable it in the key management service, or give another key of the chain"
         }

@@ -210,11 +210,11 @@ impl Kms for Gcp {
             "plaintext": to_base64(key).as_str(),
             "additionalAuthenticatedData": to_base64(context.as_bytes()).as_str(),
         });
-        let answer = self.call("encrypt", &body).await?;
-        if !answer.is_success() {
-            return Err(refused(&self.label(), "wrap a key", &GOOGLE_KMS, &answer));
+        let response = self.call("encrypt", &body).await?;
+        if !response.is_success() {
+            return Err(refused(&self.label(), "wrap a key", &GOOGLE_KMS, &response));
         }
-        let encrypted: GcpEncryptResponse = answer.json(&self.label())?;
+        let encrypted: GcpEncryptResponse = response.json(&self.label())?;
         wrapped(&self.label(), &encrypted.ciphertext)
     }
 
@@ -223,15 +223,20 @@ impl Kms for Gcp {
             "ciphertext": to_base64(wrapped).as_str(),
             "additionalAuthenticatedData": to_base64(context.as_bytes()).as_str(),
         });
-        let answer = self.call("decrypt", &body).await?;
-        if answer.is_success() {
-            let decrypted: GcpDecryptResponse = answer.json(&self.label())?;
+        let response = self.call("decrypt", &body).await?;
+        if response.is_success() {
+            let decrypted: GcpDecryptResponse = response.json(&self.label())?;
             return from_base64(&self.label(), decrypted.plaintext.expose())
                 .map(UnwrapOutcome::Key);
         }
-        match GOOGLE_KMS.meaning(&answer) {
+        match GOOGLE_KMS.meaning(&response) {
             ErrorClass::NotMine => Ok(UnwrapOutcome::NotMine),
-            _ => Err(refused(&self.label(), "unwrap a key", &GOOGLE_KMS, &answer)),
+            _ => Err(refused(
+                &self.label(),
+                "unwrap a key",
+                &GOOGLE_KMS,
+                &response,
+            )),
         }
     }
 }

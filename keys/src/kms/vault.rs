@@ -227,14 +227,14 @@ impl Vault {
                 role,
                 secret,
             } => {
-                let who = self.key.label();
+                let label = self.key.label();
                 let body = json!({ "role_id": role, "secret_id": secret.expose() });
                 let path = format!("auth/{mount}/login");
-                let answer = self.post(&path, None, &body).await?;
-                if !answer.is_success() {
-                    return Err(refused(&who, "log the role in", &VAULT, &answer));
+                let response = self.post(&path, None, &body).await?;
+                if !response.is_success() {
+                    return Err(refused(&label, "log the role in", &VAULT, &response));
                 }
-                let logged: LoginResponse = answer.json(&who)?;
+                let logged: LoginResponse = response.json(&label)?;
                 Ok(Arc::new(logged.auth.client_token))
             }
             VaultLogin::Implicit => Err(Fault::new(ErrorCode::Internal, "no token was looked for")),
@@ -262,8 +262,8 @@ impl Vault {
     async fn call(&self, action: &str, body: &serde_json::Value) -> Result<KmsResponse, Fault> {
         let token = self.token().await?;
         let path = format!("{}/{action}/{}", self.key.mount, self.key.key);
-        let answer = self.post(&path, Some(&token), body).await;
-        answer.map_err(|mut fault| {
+        let response = self.post(&path, Some(&token), body).await;
+        response.map_err(|mut fault| {
             fault.message = fault.message.replace(token.expose(), "redacted");
             fault
         })
@@ -277,22 +277,22 @@ impl Vault {
 #[async_trait]
 impl Kms for Vault {
     async fn wrap(&self, context: &str, key: &[u8; 32]) -> Result<Bytes, Fault> {
-        let who = self.key.label();
+        let label = self.key.label();
         let body = json!({
             "plaintext": to_base64(key).as_str(),
             "associated_data": Self::bound(context).as_str(),
         });
-        let answer = self.call("encrypt", &body).await?;
-        if !answer.is_success() {
-            return Err(refused(&who, "wrap a key", &VAULT, &answer));
+        let response = self.call("encrypt", &body).await?;
+        if !response.is_success() {
+            return Err(refused(&label, "wrap a key", &VAULT, &response));
         }
         // Vault's ciphertext is text in its own format, which includes the key version.
-        let encrypted: Data<VaultCiphertext> = answer.json(&who)?;
+        let encrypted: Data<VaultCiphertext> = response.json(&label)?;
         Ok(encrypted.data.ciphertext.into())
     }
 
     async fn unwrap(&self, context: &str, wrapped: &[u8]) -> Result<UnwrapOutcome, Fault> {
-        let who = self.key.label();
+        let label = self.key.label();
         let Ok(ciphertext) = std::str::from_utf8(wrapped) else {
             return Ok(UnwrapOutcome::NotMine);
         };
@@ -300,14 +300,14 @@ impl Kms for Vault {
             "ciphertext": ciphertext,
             "associated_data": Self::bound(context).as_str(),
         });
-        let answer = self.call("decrypt", &body).await?;
-        if answer.is_success() {
-            let decrypted: Data<VaultPlaintext> = answer.json(&who)?;
-            return from_base64(&who, decrypted.data.plaintext.expose()).map(UnwrapOutcome::Key);
+        let response = self.call("decrypt", &body).await?;
+        if response.is_success() {
+            let decrypted: Data<VaultPlaintext> = response.json(&label)?;
+            return from_base64(&label, decrypted.data.plaintext.expose()).map(UnwrapOutcome::Key);
         }
-        match VAULT.meaning(&answer) {
+        match VAULT.meaning(&response) {
             ErrorClass::NotMine => Ok(UnwrapOutcome::NotMine),
-            _ => Err(refused(&who, "unwrap a key", &VAULT, &answer)),
+            _ => Err(refused(&label, "unwrap a key", &VAULT, &response)),
         }
     }
 }

@@ -34,7 +34,7 @@ impl Apply<'_> {
         let task = grant.task;
         let refuse = |code, what: String| Err(Fault::new(code, what));
         let job = self.job(task.job)?;
-        let wanted = job.stage();
+        let job_stage = job.stage();
         let place = job.tasks.locate(task.index);
         let stage = match place {
             None => {
@@ -48,7 +48,7 @@ impl Apply<'_> {
             Some(TaskIndex::Finish(_)) => LeasableTasks::Finishes,
             Some(TaskIndex::Revert(_)) => LeasableTasks::Reverts,
         };
-        if stage != wanted {
+        if stage != job_stage {
             return refuse(
                 ErrorCode::FailedPrecondition,
                 format!(

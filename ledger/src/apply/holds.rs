@@ -148,16 +148,16 @@ impl Apply<'_> {
         let Some(chain) = &record.chain else { return };
         let collection = chain.collection.clone();
         let source = record.source.clone();
-        let kin = |hold: &&HoldRecord| {
+        let is_sibling = |hold: &&HoldRecord| {
             let same = |chain: &ChainHold| chain.collection == collection;
             hold.source == source && hold.chain.as_ref().is_some_and(same)
         };
         let newest = (self.ledger.holds.values())
-            .filter(kin)
+            .filter(is_sibling)
             .max_by_key(|hold| (hold.created_at, hold.id))
             .map(|hold| hold.id);
         let superseded: Vec<HoldId> = (self.ledger.holds.values())
-            .filter(kin)
+            .filter(is_sibling)
             .filter(|hold| Some(hold.id) != newest && hold.releasing.is_none())
             .filter(|hold| !self.is_used(hold))
             .map(|hold| hold.id)
@@ -216,10 +216,14 @@ impl Apply<'_> {
         layer: &LayerPath,
     ) -> Result<Outcome, Fault> {
         let chain = (self.ledger.holds.get_mut(&id)).and_then(|hold| hold.chain.as_mut());
-        let told = chain
+        let was_behind = chain
             .filter(|chain| chain.layer == *layer)
             .is_some_and(|chain| chain.behind.remove(member).is_some());
-        Ok(if told { Outcome::Done } else { Outcome::NoOp })
+        Ok(if was_behind {
+            Outcome::Done
+        } else {
+            Outcome::NoOp
+        })
     }
 
     pub(super) fn hold_released(

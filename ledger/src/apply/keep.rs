@@ -11,7 +11,7 @@ use crate::outcome::Outcome;
 
 /// The minimum time since the last expiry before an incremental triggers another. Each expiry reads
 /// the whole collection.
-const PAUSE: Millis = Millis(3_600_000);
+const MIN_EXPIRY_INTERVAL: Millis = Millis(3_600_000);
 
 impl Apply<'_> {
     /// Changes the retention. It takes effect at the next successful run, so that a mistake can be
@@ -43,7 +43,7 @@ impl Apply<'_> {
     }
 
     /// Makes an expiry due after a successful run, because older chains may have expired.
-    pub(super) fn look_for_expired(
+    pub(super) fn make_expiry_due(
         &mut self,
         schedule: ScheduleId,
         layer: ScheduledLayer,
@@ -58,7 +58,7 @@ impl Apply<'_> {
             return;
         };
         let last = record.last.as_ref().map(|(due, _)| *due);
-        let is_time = last.is_none_or(|last| at.since(last) >= PAUSE);
+        let is_time = last.is_none_or(|last| at.since(last) >= MIN_EXPIRY_INTERVAL);
         if record.due.is_none() && (layer == ScheduledLayer::Full || is_time) {
             // The due time must be unique, because the expiry's request key contains it.
             let floor = last.map(|last| last.plus(Millis(1)));

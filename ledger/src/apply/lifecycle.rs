@@ -260,8 +260,8 @@ fn missing_everywhere(job: &crate::job::Job) -> Option<Fault> {
     let JobSpec::Backup(spec) = job.spec.as_ref() else {
         return None;
     };
-    let goes_on = spec.kind.is_logged() && spec.parent.is_some();
-    if spec.members.len() < 2 || goes_on {
+    let is_log_incremental = spec.kind.is_logged() && spec.parent.is_some();
+    if spec.members.len() < 2 || is_log_incremental {
         return None;
     }
     let member_states = job

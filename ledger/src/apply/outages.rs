@@ -3,7 +3,7 @@
 use holdfast_types::{ErrorCode, Fault, JobId, JobState, Millis, Party, TaskId};
 
 use super::Apply;
-use super::reports::say_where;
+use super::reports::with_task_context;
 use crate::outage::Outage;
 use crate::outcome::Outcome;
 
@@ -28,12 +28,12 @@ impl Apply<'_> {
         let member = job.tasks.member(task.index);
         let outage = Outage {
             member,
-            party: job.to_blame(member, party),
+            party: job.responsible_party(member, party),
             worker,
             since: at,
             failed_at: at,
             waited: Millis(0),
-            fault: say_where(job, task.index, fault),
+            fault: with_task_context(job, task.index, fault),
         };
         self.wait_or_fail(task.job, outage);
     }
@@ -51,7 +51,7 @@ impl Apply<'_> {
         let job = self.job(id)?;
         let outage = Outage {
             member,
-            party: job.to_blame(member, Some(party)),
+            party: job.responsible_party(member, Some(party)),
             worker: None,
             since: at,
             failed_at: at,

@@ -261,7 +261,7 @@ impl Apply<'_> {
     ) -> Result<(), Fault> {
         let at = self.at;
         let job = self.job_mut(task.job)?;
-        if !judge(job, task, checkpoint)? {
+        if !validate_checkpoint(job, task, checkpoint)? {
             return Ok(());
         }
         credit(job, task.index, checkpoint);
@@ -331,7 +331,7 @@ impl Apply<'_> {
     /// times, and a full disk pauses the job.
     fn task_failed(&mut self, task: TaskId, fault: &Fault) {
         let at = self.at;
-        let most = self.ledger.settings.get(Setting::MaxTaskAttempts);
+        let max_attempts = self.ledger.settings.get(Setting::MaxTaskAttempts);
         // A cancelled task is not a failure, whether the worker stopped on request or by itself.
         let cancelled = fault.code == ErrorCode::Cancelled;
         self.end_lease(task, true);
@@ -341,7 +341,7 @@ impl Apply<'_> {
         let Some(job) = self.known(task.job) else {
             return;
         };
-        let fault = say_where(job, task.index, fault);
+        let fault = with_task_context(job, task.index, fault);
         let full = fault.code == ErrorCode::StorageFull;
         let attempts = match job.tasks.work_mut(task.index) {
             Some(work) if !full => work.failed(at),
@@ -349,7 +349,7 @@ impl Apply<'_> {
         };
         let (state, cannot_succeed) = (job.state, job.cannot_succeed());
         self.note_error(task.job, Some(task.index), fault.clone());
-        let permanent = !fault.is_retryable() || u64::from(attempts) >= most;
+        let permanent = !fault.is_retryable() || u64::from(attempts) >= max_attempts;
         match state {
             JobState::Running | JobState::Reverting if full => self.pause_for(task, &fault),
             JobState::Running | JobState::PauseRequested if permanent && !cannot_succeed => {
@@ -393,7 +393,7 @@ impl Apply<'_> {
 }
 
 /// Adds a description of the task to its error.
-pub(super) fn say_where(job: &Job, index: u32, fault: &Fault) -> Fault {
+pub(super) fn with_task_context(job: &Job, index: u32, fault: &Fault) -> Fault {
     let place = job.describe_task(index);
     // Most worker errors already name the member and the operation.
     let member = place.split(',').next().unwrap_or(&place);
@@ -423,7 +423,7 @@ fn epoch_status(job: &Job, index: u32, epoch: Epoch) -> EpochStatus {
 }
 
 /// Validates a checkpoint by the rules in the module's table. Returns `false` for a repeated one.
-fn judge(job: &Job, task: TaskId, checkpoint: &Checkpoint) -> Result<bool, Fault> {
+fn validate_checkpoint(job: &Job, task: TaskId, checkpoint: &Checkpoint) -> Result<bool, Fault> {
     let refuse = |what: &str| {
         Err(Fault::new(
             ErrorCode::Internal,

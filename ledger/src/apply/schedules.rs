@@ -62,7 +62,7 @@ impl Apply<'_> {
         };
         if let Some((id, cron)) = &new.incremental {
             check_cron(cron)?;
-            let half = self.half_of(&full, *id, cron);
+            let half = self.incremental_schedule_for(&full, *id, cron);
             self.ledger.schedules.insert(*id, half);
         }
         self.ledger.schedules.insert(full.id, full);
@@ -70,7 +70,12 @@ impl Apply<'_> {
     }
 
     /// Builds the incremental schedule for a full schedule. It starts running once there is a full.
-    fn half_of(&self, full: &ScheduleRecord, id: ScheduleId, cron: &str) -> ScheduleRecord {
+    fn incremental_schedule_for(
+        &self,
+        full: &ScheduleRecord,
+        id: ScheduleId,
+        cron: &str,
+    ) -> ScheduleRecord {
         ScheduleRecord {
             id,
             layer: ScheduledLayer::Incremental,
@@ -197,7 +202,7 @@ impl Apply<'_> {
             self.check_reachable(access)?;
         }
         if change.keys.is_some() {
-            self.check_room_for_keys(full)?;
+            self.check_former_keys_limit(full)?;
         }
         // All checks have passed, so apply the changes.
         self.pair_as(full, change.pairing.as_ref())?;
@@ -223,7 +228,7 @@ impl Apply<'_> {
 
     /// Checks the limit on former keys. The incremental schedule keeps the keys of every chain that
     /// may be the newest.
-    fn check_room_for_keys(&mut self, full: ScheduleId) -> Result<(), Fault> {
+    fn check_former_keys_limit(&mut self, full: ScheduleId) -> Result<(), Fault> {
         let (_, Some(incremental)) = self.pair_of(full)? else {
             return Ok(());
         };
@@ -249,7 +254,7 @@ impl Apply<'_> {
             (Some(Pairing::Pair(new, cron)), None) => {
                 record.partner = Some(*new);
                 let record = record.clone();
-                let half = self.half_of(&record, *new, cron);
+                let half = self.incremental_schedule_for(&record, *new, cron);
                 self.ledger.schedules.insert(*new, half);
             }
             _ => {}
@@ -376,7 +381,7 @@ impl Apply<'_> {
         }
         record.failures_in_a_row = 0;
         let (layer, partner) = (record.layer, record.partner);
-        self.look_for_expired(run.schedule, layer, partner);
+        self.make_expiry_due(run.schedule, layer, partner);
         if layer == ScheduledLayer::Full
             && let Some(waiting) = partner.and_then(|id| self.ledger.schedules.get_mut(&id))
             && waiting.waits_for_full

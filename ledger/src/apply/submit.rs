@@ -27,7 +27,7 @@ impl Apply<'_> {
             return Ok(Outcome::Job { job, existed: true });
         }
         self.check_ids(id, hold)?;
-        self.check_room()?;
+        self.check_job_limit()?;
         self.check_connections(spec)?;
         let hold_position = match spec {
             JobSpec::Backup(spec) => Some(self.check_backup(spec)?),
@@ -111,7 +111,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    fn check_room(&self) -> Result<(), Fault> {
+    fn check_job_limit(&self) -> Result<(), Fault> {
         let limit = self.ledger.settings.get(Setting::MaxJobs);
         let live = self.live_jobs().count() as u64;
         if live >= limit {

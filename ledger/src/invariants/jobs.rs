@@ -34,7 +34,7 @@ pub(super) fn is_legal(from: JobState, to: JobState) -> bool {
 
 pub(super) fn check(ledger: &Ledger, job: &Job, findings: &mut Violations) {
     check_transitions(job, findings);
-    check_rest(job, findings);
+    check_idle_job_leases(job, findings);
     check_counters(job, findings);
     let id = job.id;
     findings.expect(
@@ -124,7 +124,7 @@ fn check_transitions(job: &Job, findings: &mut Violations) {
     );
 }
 
-fn check_rest(job: &Job, findings: &mut Violations) {
+fn check_idle_job_leases(job: &Job, findings: &mut Violations) {
     let resting =
         job.state.is_terminal() || matches!(job.state, JobState::Pending | JobState::Paused);
     findings.expect(

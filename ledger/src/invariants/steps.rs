@@ -58,7 +58,7 @@ impl Witness {
             if let Some(job) = after.job(*id) {
                 check_job(before, job, &mut findings);
                 if !fails_otherwise(action, *id) {
-                    check_patience(before, job, after, &mut findings);
+                    check_waited_for_limit(before, job, after, &mut findings);
                 }
             }
         }
@@ -175,7 +175,12 @@ fn fails_otherwise(action: &Action, id: JobId) -> bool {
 }
 
 /// Checks that a job fails with a transient error only after waiting for its full limit.
-fn check_patience(before: &JobWitness, job: &Job, after: &Ledger, findings: &mut Violations) {
+fn check_waited_for_limit(
+    before: &JobWitness,
+    job: &Job,
+    after: &Ledger,
+    findings: &mut Violations,
+) {
     let fault = if !before.cannot_succeed && job.fault().is_some() {
         job.fault()
     } else if before.state != job.state && job.state == JobState::RevertFailed {

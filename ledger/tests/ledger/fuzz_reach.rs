@@ -75,13 +75,13 @@ fn marks(ledger: &Ledger) -> Vec<String> {
 }
 
 /// The maximum number of runs. Most rare states appear in the first few hundred.
-const MOST_PLAYS: u32 = 5000;
+const MAX_FUZZ_RUNS: u32 = 5000;
 
 /// Checks that the fuzzer reaches rare states repeatedly. Otherwise it would find nothing.
 #[test]
 fn the_fuzz_reaches_what_is_rare() {
     let kinds = ["BACKUP", "RESTORE", "VERIFY"];
-    let mut wanted: Vec<String> = [
+    let mut expected: Vec<String> = [
         "revoked lease",
         "revoked lease after the end",
         "sealed part",
@@ -105,7 +105,7 @@ fn the_fuzz_reaches_what_is_rare() {
     .map(str::to_owned)
     .to_vec();
     for kind in kinds {
-        wanted.extend(
+        expected.extend(
             JobState::ALL
                 .into_iter()
                 .filter(|state| *state != JobState::RevertFailed)
@@ -113,11 +113,11 @@ fn the_fuzz_reaches_what_is_rare() {
                 .filter(|state| *state != JobState::Reverting || kind == "RESTORE")
                 .map(|state| format!("{kind} {state}")),
         );
-        wanted.push(format!("{kind} {}", Phase::Transferring));
+        expected.push(format!("{kind} {}", Phase::Transferring));
     }
     let mut runner = TestRunner::deterministic();
-    for _ in 0..MOST_PLAYS {
-        if wanted.is_empty() {
+    for _ in 0..MAX_FUZZ_RUNS {
+        if expected.is_empty() {
             return;
         }
         let choices = choices()
@@ -126,8 +126,8 @@ fn the_fuzz_reaches_what_is_rare() {
             .current();
         play(choices, |ledger| {
             let seen = marks(ledger);
-            wanted.retain(|mark| !seen.contains(mark));
+            expected.retain(|mark| !seen.contains(mark));
         });
     }
-    panic!("not reached in {MOST_PLAYS} plays: {wanted:?}");
+    panic!("not reached in {MAX_FUZZ_RUNS} plays: {expected:?}");
 }

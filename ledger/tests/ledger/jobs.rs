@@ -17,19 +17,19 @@ fn failure(code: ErrorCode) -> ReportBody {
 }
 
 /// Performs the last command's effects that match `wanted`.
-fn perform_told(world: &mut World, wanted: fn(&Effect) -> bool) -> usize {
-    let told: Vec<_> = world
+fn perform_last_effects(world: &mut World, wanted: fn(&Effect) -> bool) -> usize {
+    let selected: Vec<_> = world
         .effects
         .iter()
         .filter(|e| wanted(e))
         .cloned()
         .collect();
-    for effect in &told {
+    for effect in &selected {
         if let Some(action) = perform(world, effect) {
             world.apply(action);
         }
     }
-    told.len()
+    selected.len()
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_backup_goes_through_its_phases() {
             .sealed_part()
             .is_some_and(|(part, entries)| part == 0 && entries.len() == 2)
     );
-    while perform_told(&mut world, |effect| {
+    while perform_last_effects(&mut world, |effect| {
         matches!(effect, Effect::WritePart { .. })
     }) > 0
     {}
@@ -492,7 +492,7 @@ fn a_manifest_that_lands_after_the_cancellation_is_a_layer() {
     for view in world.lease_all(job) {
         world.accepted(&view, checkpoint(&view, None, 10, true));
     }
-    perform_told(&mut world, |effect| {
+    perform_last_effects(&mut world, |effect| {
         matches!(effect, Effect::WritePart { .. })
     });
     assert_eq!(world.effects, [Effect::CommitLayer { job }]);

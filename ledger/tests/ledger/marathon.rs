@@ -58,10 +58,10 @@ fn play_seed(seed: u64) -> u64 {
 /// Checks every invariant after every step, for the requested number of steps.
 #[test]
 fn a_marathon_breaks_no_invariant() {
-    let wanted = number("HOLDFAST_FUZZ_STEPS", STEPS);
+    let target_steps = number("HOLDFAST_FUZZ_STEPS", STEPS);
     let mut seed = number("HOLDFAST_FUZZ_SEED", 1);
     let mut steps = 0;
-    while steps < wanted {
+    while steps < target_steps {
         steps += play_seed(seed);
         seed += 1;
     }

@@ -97,7 +97,7 @@ impl Year {
     }
 
     /// Simulates the schedule clock, step by step.
-    fn look(&mut self) {
+    fn tick_schedules(&mut self) {
         let records: Vec<ScheduleRecord> = self.world.ledger.schedules().cloned().collect();
         for record in records {
             let (id, now) = (record.id, self.world.now);
@@ -278,7 +278,7 @@ fn play(seed: u64) {
             false => now.plus(Millis(MINUTE / 4)),
         };
         if year.world.now >= year.dead_until {
-            year.look();
+            year.tick_schedules();
             year.work(round);
         }
     }

@@ -43,9 +43,13 @@ impl Heap {
         end: Option<u32>,
     ) -> Result<Option<Vec<Tuple>>, Fault> {
         let added = self.layout.columns.get(COLUMNS..).unwrap_or_default();
-        let wanted = planned.columns.get(COLUMNS..).unwrap_or_default();
+        let planned_columns = planned.columns.get(COLUMNS..).unwrap_or_default();
         let place = |column: &Column| added.iter().position(|it| it.attnum == column.attnum);
-        let Some(places) = wanted.iter().map(place).collect::<Option<Vec<_>>>() else {
+        let Some(places) = planned_columns
+            .iter()
+            .map(place)
+            .collect::<Option<Vec<_>>>()
+        else {
             return Ok(None);
         };
         let end = end

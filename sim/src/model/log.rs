@@ -181,8 +181,8 @@ impl LogRecord {
             };
             if let Write::Put { table, .. } | Write::Delete { table, .. } = write {
                 let added = columns.get(table).into_iter().flatten().copied();
-                let wanted = layout.columns.iter().skip(COLUMNS);
-                let is_planned = wanted.map(|column| column.attnum).eq(added);
+                let planned_columns = layout.columns.iter().skip(COLUMNS);
+                let is_planned = planned_columns.map(|column| column.attnum).eq(added);
                 if !is_planned {
                     let relation = *table;
                     events.push(Event::Reshaped { relation, position });

@@ -169,7 +169,7 @@ pub(super) async fn load(
                     continue;
                 }
                 if rows.insert(number, found).is_some() && !client.is(Mutant::BaseRowsWin) {
-                    return Err(twice(layout.oid, number));
+                    return Err(duplicate_row_error(layout.oid, number));
                 }
             }
         }
@@ -312,7 +312,7 @@ fn heirs(client: &ModelClient, changed: &NetChanges) -> Result<ChangedKeys, Faul
     fold.finish()?.touched()
 }
 
-fn twice(table: Oid, number: u64) -> Fault {
+fn duplicate_row_error(table: Oid, number: u64) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
         format!("row {number} of table {table} is there twice"),

@@ -75,7 +75,7 @@ pub(super) async fn settle(
 }
 
 /// Builds the error for a table that was truncated or rewritten after the final snapshot.
-fn passed(layout: &Layout) -> Fault {
+fn stale_snapshot_error(layout: &Layout) -> Fault {
     Fault::new(
         ErrorCode::NotFound,
         format!("table {} was truncated or rewritten after F", layout.name),
@@ -103,7 +103,7 @@ async fn attempt(
         }
     }
     if client.is(Mutant::FoldByArrival) {
-        arrive_anyhow(&mut events);
+        shuffle_commit_order(&mut events);
     }
     let history = match backup.history && plan.continues {
         true => Some(keep_all(client, &events)?),
@@ -120,7 +120,7 @@ async fn attempt(
         fold.push(event)?;
     }
     let folded = fold.finish()?;
-    let at_f: BTreeMap<Oid, SnapshotRelation> = client
+    let snapshot_relations: BTreeMap<Oid, SnapshotRelation> = client
         .server
         .layouts_at(f)
         .into_iter()
@@ -143,16 +143,16 @@ async fn attempt(
     let redefined =
         redefined.filter(|(oid, entry)| definitions.get(*oid) != Some(&entry.definition));
     let redefined = redefined.map(|(oid, _)| *oid).collect();
-    let whole = replaced(planned, &at_f, &folded, &redefined);
+    let whole = replaced(planned, &snapshot_relations, &folded, &redefined);
     let rows = match client.is(Mutant::FixUpReadsNow) {
         true => Arc::unwrap_or_clone(client.server.present()),
         false => client.server.at(f),
     };
     let truncated = folded.truncated().clone();
-    let folded = fix_up(client, folded, &whole, &at_f, &rows, f)?;
+    let folded = fix_up(client, folded, &whole, &snapshot_relations, &rows, f)?;
     let mut tables = BTreeMap::new();
     let mut read = 0;
-    for (oid, seen) in &at_f {
+    for (oid, seen) in &snapshot_relations {
         if !backup.target.covers(&table_name(&seen.layout)?) {
             continue;
         }
@@ -332,7 +332,7 @@ impl<'a> ObjectWriter<'a> {
 }
 
 /// Renumbers transactions so that they are out of commit order.
-fn arrive_anyhow(events: &mut [Event]) {
+fn shuffle_commit_order(events: &mut [Event]) {
     for event in events {
         if let Event::Row(change) = event {
             let commit = change.position.commit.0;
@@ -347,7 +347,7 @@ fn fix_up(
     client: &ModelClient,
     folded: NetChanges,
     whole: &BTreeSet<Oid>,
-    at_f: &BTreeMap<Oid, SnapshotRelation>,
+    snapshot_relations: &BTreeMap<Oid, SnapshotRelation>,
     rows: &ModelRows,
     f: Lsn,
 ) -> Result<NetChanges, Fault> {
@@ -357,10 +357,10 @@ fn fix_up(
     let mut unresolved = folded.rows();
     while let Some(entry) = unresolved.next_unresolved(whole, None)? {
         let relation = entry.version.relation;
-        if let Some(seen) = at_f.get(&relation)
+        if let Some(seen) = snapshot_relations.get(&relation)
             && client.server.is_emptied_since(relation, f)
         {
-            return Err(passed(&seen.layout));
+            return Err(stale_snapshot_error(&seen.layout));
         }
         let number = entry
             .version
@@ -413,7 +413,7 @@ async fn copy_whole(
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<Option<String>, Fault> {
     if client.server.is_emptied_since(layout.oid, f) {
-        return Err(passed(layout));
+        return Err(stale_snapshot_error(layout));
     }
     layer_writer.begin_tuples(columns(layout)).await?;
     let mut bytes = Vec::new();

@@ -27,7 +27,7 @@ static TABLES: [(Oid, &str); 4] = [
     (RATES, "rates"),
 ];
 /// The number of tables that every run has.
-const LASTING: usize = 2;
+const BASE_TABLE_COUNT: usize = 2;
 /// The number of distinct keys in the optional tables.
 const KEYS: u64 = 40;
 
@@ -35,7 +35,7 @@ const KEYS: u64 = 40;
 pub(crate) fn tables(config: &Config) -> &'static [(Oid, &'static str)] {
     match config.more_tables {
         true => &TABLES,
-        false => &TABLES[..LASTING],
+        false => &TABLES[..BASE_TABLE_COUNT],
     }
 }
 
@@ -59,18 +59,18 @@ pub(crate) struct ServerWorkload {
 impl ServerWorkload {
     /// Opens the accounts.
     pub(crate) fn open(server: ModelServer, config: Config, seed: u64) -> Self {
-        let mut shop = Self {
+        let mut workload = Self {
             server,
             next: config.accounts,
             config,
             rng: StdRng::seed_from_u64(seed),
             more: StdRng::seed_from_u64(seed ^ 0x0007_ab1e),
         };
-        let writes = (0..shop.config.accounts)
-            .map(|number| shop.put(ACCOUNTS, number, None, OPENING_BALANCE, true))
+        let writes = (0..workload.config.accounts)
+            .map(|number| workload.put(ACCOUNTS, number, None, OPENING_BALANCE, true))
             .collect();
-        shop.server.commit(writes);
-        shop
+        workload.server.commit(writes);
+        workload
     }
 
     /// Returns the expected total balance.
@@ -160,7 +160,7 @@ impl ServerWorkload {
 
     /// Draws a write that adds or drops a column.
     fn schema_change(&mut self) -> Write {
-        let table = TABLES[self.rng.random_range(0..LASTING)].0;
+        let table = TABLES[self.rng.random_range(0..BASE_TABLE_COUNT)].0;
         match self.rng.random_bool(0.6) {
             true => Write::AddColumn {
                 table,

@@ -140,12 +140,12 @@ impl World<'_> {
         let Some(injector) = &mut self.injector else {
             return;
         };
-        let is_so = match &act {
+        let is_already_active = match &act {
             FaultAction::Crash(host) | FaultAction::LoseDisk(host) => injector.is_down(host),
             FaultAction::Hold(host) => injector.is_held(host),
             _ => false,
         };
-        if !is_so {
+        if !is_already_active {
             injector.note_until(&act, until);
             self.perform(act);
         }

@@ -10,7 +10,7 @@ use crate::faults::FaultAction;
 use crate::scenario::Scenario;
 
 /// The leader's downtime.
-const AWAY: Duration = Duration::from_secs(3);
+const LEADER_DOWNTIME: Duration = Duration::from_secs(3);
 
 /// The events that have already triggered a fault.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ pub(super) struct PastTriggers {
 
 impl World<'_> {
     /// Injects a fault if the current scenario's trigger has occurred.
-    pub(super) fn strike_at_moments(&mut self) {
+    pub(super) fn inject_triggered_faults(&mut self) {
         match self.config.scenario {
             Some(Scenario::Schedules) => self.crash_at_runs(),
             Some(Scenario::Expiry) => self.crash_at_expiry(),
@@ -39,7 +39,7 @@ impl World<'_> {
         let runs = self.steps.runs_submitted();
         if runs > self.triggers.runs {
             if self.triggers.runs.is_multiple_of(2) {
-                self.perform(FaultAction::CrashLeader(AWAY));
+                self.perform(FaultAction::CrashLeader(LEADER_DOWNTIME));
                 self.progress.mark("leaders lost at a run");
             }
             self.triggers.runs = runs;
@@ -69,7 +69,7 @@ impl World<'_> {
         });
         if merging.is_some() && merging > self.triggers.compaction {
             self.triggers.compaction = merging;
-            self.perform(FaultAction::CrashLeader(AWAY));
+            self.perform(FaultAction::CrashLeader(LEADER_DOWNTIME));
             self.progress.mark("leaders lost at a compaction");
         }
     }
@@ -83,7 +83,7 @@ impl World<'_> {
         });
         if chain.is_some() && chain != self.triggers.chain {
             self.triggers.chain = chain;
-            self.perform(FaultAction::CrashLeader(AWAY));
+            self.perform(FaultAction::CrashLeader(LEADER_DOWNTIME));
             self.progress.mark("leaders lost at an expiry");
         }
     }

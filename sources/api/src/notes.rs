@@ -5,9 +5,9 @@ use std::cmp::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of pending notes. Further notes are dropped, and one last note reports that.
-const WAITING: usize = 200;
+const MAX_PENDING_NOTES: usize = 200;
 /// The maximum number of pending problems.
-const MOST_PROBLEMS: usize = 1000;
+const MAX_PENDING_PROBLEMS: usize = 1000;
 
 /// Collects human-readable notes about anything unusual in a job: a different extension version, a
 /// constraint that rows violate, or the backup mode and its reason. The job's runner takes them
@@ -53,13 +53,13 @@ impl Notes {
         self.is_strict
     }
 
-    /// Records that something is missing from the result, and why. `mend` is the statement or
+    /// Records that something is missing from the result, and why. `remedy` is the statement or
     /// command that fixes it.
     ///
     /// # Errors
     /// Fails with `FailedPrecondition` and the same text if the job is strict.
-    pub fn problem(&self, what: impl Into<String>, mend: Option<&str>) -> Result<(), Fault> {
-        self.tell(what.into(), mend, true)
+    pub fn problem(&self, what: impl Into<String>, remedy: Option<&str>) -> Result<(), Fault> {
+        self.tell(what.into(), remedy, true)
     }
 
     /// Records that an object exists but is incomplete, such as a constraint that is not validated
@@ -67,20 +67,20 @@ impl Notes {
     ///
     /// # Errors
     /// The same as [`Notes::problem`].
-    pub fn difference(&self, what: impl Into<String>, mend: Option<&str>) -> Result<(), Fault> {
-        self.tell(what.into(), mend, false)
+    pub fn difference(&self, what: impl Into<String>, remedy: Option<&str>) -> Result<(), Fault> {
+        self.tell(what.into(), remedy, false)
     }
 
-    fn tell(&self, what: String, mend: Option<&str>, is_problem: bool) -> Result<(), Fault> {
+    fn tell(&self, what: String, remedy: Option<&str>, is_problem: bool) -> Result<(), Fault> {
         if self.is_strict {
             let fault = Fault::new(ErrorCode::FailedPrecondition, what);
-            return Err(match mend {
-                Some(mend) => fault.hint(mend),
+            return Err(match remedy {
+                Some(remedy) => fault.hint(remedy),
                 None => fault,
             });
         }
-        let text = match mend {
-            Some(mend) => format!("{what}; to mend it: {mend}"),
+        let text = match remedy {
+            Some(remedy) => format!("{what}; to mend it: {remedy}"),
             None => what,
         };
         self.push(text, is_problem);
@@ -95,9 +95,13 @@ impl Notes {
     /// Adds a note or a problem. Problems have a separate limit, so notes cannot crowd them out.
     fn push(&self, text: String, is_problem: bool) {
         let mut notes = self.lock();
-        let most = if is_problem { MOST_PROBLEMS } else { WAITING };
+        let limit = if is_problem {
+            MAX_PENDING_PROBLEMS
+        } else {
+            MAX_PENDING_NOTES
+        };
         let alike = notes.iter().filter(|note| note.is_problem == is_problem);
-        let text = match alike.count().cmp(&most) {
+        let text = match alike.count().cmp(&limit) {
             Ordering::Less => text,
             Ordering::Equal => "there was more to say: see the worker's log".to_owned(),
             Ordering::Greater => return,
@@ -147,7 +151,7 @@ mod tests {
         let other = notes.clone();
         (0..1000).for_each(|number| other.add(number.to_string()));
         let taken = notes.take();
-        assert_eq!(taken.len(), WAITING + 1);
+        assert_eq!(taken.len(), MAX_PENDING_NOTES + 1);
         assert!(
             taken
                 .last()

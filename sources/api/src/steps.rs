@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of running steps that are listed by name.
-const NAMED: usize = 8;
+const MAX_NAMED_STEPS: usize = 8;
 
 /// The maximum length of a step's name, in bytes.
 const LONGEST_NAME: usize = 200;
@@ -81,7 +81,7 @@ impl Steps {
     pub fn started(&self, name: &str) {
         let name = short(name);
         self.change(|progress| {
-            if progress.now.len() < NAMED {
+            if progress.now.len() < MAX_NAMED_STEPS {
                 progress.now.push(name.to_owned());
             }
         });
@@ -197,7 +197,7 @@ mod tests {
             .collect();
         names.iter().for_each(|name| steps.started(name));
         let now = steps.look().0.expect("a phase").now;
-        assert_eq!(now.len(), NAMED);
+        assert_eq!(now.len(), MAX_NAMED_STEPS);
         assert!(now.iter().all(|name| name.len() <= LONGEST_NAME));
         names.iter().for_each(|name| steps.ended(name, 1));
         let progress = steps.look().0.expect("a phase");

@@ -50,7 +50,7 @@ impl HybridClock {
 
     /// Returns the bound that must be durable before the last position is exposed, or `None` if the
     /// current bound suffices.
-    pub(crate) fn owed_bound(&self) -> Option<Timestamp> {
+    pub(crate) fn bound_to_persist(&self) -> Option<Timestamp> {
         (self.last.wall >= self.bound).then(|| self.last.wall.plus(BOUND_SLACK))
     }
 
@@ -103,7 +103,7 @@ mod tests {
         let mut shown = Hlc::ZERO;
         for now in (0..5_000).step_by(37) {
             shown = clock.tick(wall(now), Hlc::ZERO);
-            if let Some(bound) = clock.owed_bound() {
+            if let Some(bound) = clock.bound_to_persist() {
                 durable = bound;
                 clock.bound_is_durable(bound);
             }

@@ -85,10 +85,10 @@ impl MvccStore {
 fn gc_step(writer: &mut Writer, ttl: Option<Millis>) -> Result<GcStep, Fault> {
     let old = writer.shared.directory();
     let mut new = Directory::clone(&old);
-    let oldest_wanted = Hlc::at(writer.now().minus(ttl.unwrap_or(old.ttl)));
+    let ttl_cutoff = Hlc::at(writer.now().minus(ttl.unwrap_or(old.ttl)));
     let held = old.holds.values().min().copied();
-    let threshold = oldest_wanted
-        .min(held.unwrap_or(oldest_wanted))
+    let threshold = ttl_cutoff
+        .min(held.unwrap_or(ttl_cutoff))
         // The current state must always stay readable.
         .min(writer.last());
     new.threshold = old.threshold.max(threshold);

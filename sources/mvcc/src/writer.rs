@@ -165,7 +165,7 @@ impl Writer {
         let wall = self.wall.now();
         self.clock.check_offset(wall, at_least)?;
         let position = self.clock.tick(wall, at_least);
-        if self.clock.owed_bound().is_some() {
+        if self.clock.bound_to_persist().is_some() {
             self.run(|_, _| Ok(((), MemoryUpdate::default())))?;
         }
         *self.shared.lock_stable() = position;
@@ -240,7 +240,7 @@ impl Writer {
         outcome: MemoryUpdate,
     ) -> Result<(), Fault> {
         let sequence = self.sequence + 1;
-        let bound = self.clock.owed_bound();
+        let bound = self.clock.bound_to_persist();
         if let Err(error) = save_clock(&transaction, sequence, bound) {
             drop(transaction);
             return Err(self.abandon(error));

@@ -172,7 +172,9 @@ pub(crate) async fn of_constraint(
 ///
 /// # Errors
 /// The query fails.
-pub(crate) async fn made_now(session: &Session) -> Result<BTreeSet<String>, Fault> {
+pub(crate) async fn uses_in_current_transaction(
+    session: &Session,
+) -> Result<BTreeSet<String>, Fault> {
     let own = "AND xmin = pg_catalog.pg_current_xact_id()::pg_catalog.xid";
     let sql = format!(
         "SET LOCAL search_path = ''; {}",

@@ -69,13 +69,13 @@ impl PostgresFactory {
         password: Option<Secret>,
     ) -> Result<PostgresMember, Fault> {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_it = |client: &Client| {
+        let is_same_client = |client: &Client| {
             client.name == record.name.as_str()
                 && client.address == record.address
                 && client.password == password
                 && client.limits == record.limits
         };
-        if let Some(place) = clients.iter().position(is_it) {
+        if let Some(place) = clients.iter().position(is_same_client) {
             let client = clients.remove(place);
             let member = client.member.clone();
             clients.push(client);

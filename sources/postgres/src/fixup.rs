@@ -18,7 +18,7 @@ use crate::key::Key;
 use crate::layout::{Layout, Lsn, Oid};
 use crate::pages::holds_lock;
 use crate::planning::set_path;
-use crate::session::{STATEMENT_DEADLINE, Session, fault, is_lasting};
+use crate::session::{STATEMENT_DEADLINE, Session, fault, is_permanent_read_error};
 use crate::tuple::{Field, Tuple};
 
 /// The number of keys that one statement reads.
@@ -43,16 +43,16 @@ const BATCH_BYTES: usize = 1 << 20;
 #[must_use]
 pub fn must_be_read_whole(
     planned: &Layout,
-    at_f: &Layout,
+    in_snapshot: &Layout,
     file_node_xid: u32,
     truncated: Option<&LastTruncation>,
     is_altered: bool,
 ) -> bool {
     let is_explained =
         truncated.is_some_and(|it| it.xid == file_node_xid && (!it.is_followed || !is_altered));
-    !planned.same_form(at_f)
-        || planned.handling != at_f.handling
-        || (planned.file_node != at_f.file_node && !is_explained)
+    !planned.same_form(in_snapshot)
+        || planned.handling != in_snapshot.handling
+        || (planned.file_node != in_snapshot.file_node && !is_explained)
 }
 
 /// A relation as the final snapshot shows it.
@@ -70,13 +70,13 @@ pub struct SnapshotRelation {
 #[must_use]
 pub fn replaced(
     planned: &BTreeMap<Oid, Arc<Layout>>,
-    at_f: &BTreeMap<Oid, SnapshotRelation>,
+    in_snapshot: &BTreeMap<Oid, SnapshotRelation>,
     folded: &NetChanges,
     changed: &BTreeSet<Oid>,
 ) -> BTreeSet<Oid> {
     let is_replaced = |(oid, planned): &(&Oid, &Arc<Layout>)| {
         let truncated = folded.truncated().get(oid);
-        at_f.get(oid).is_none_or(|now| {
+        in_snapshot.get(oid).is_none_or(|now| {
             let is_altered = changed.contains(oid);
             must_be_read_whole(planned, &now.layout, now.file_node_xid, truncated, is_altered)
                 || folded.reshaped().contains_key(oid)
@@ -159,7 +159,7 @@ pub async fn fix_up(
         };
         match again.await {
             Ok(statement) => prepared = Some(statement),
-            Err(fault) if is_lasting(&fault) || fault.code == ErrorCode::Internal => {
+            Err(fault) if is_permanent_read_error(&fault) || fault.code == ErrorCode::Internal => {
                 session.execute("ROLLBACK TO SAVEPOINT holdfast").await?;
                 replaced.insert(relation);
                 failed.insert(relation, fault);
@@ -272,7 +272,7 @@ async fn reread(
     let rows = session.within(STATEMENT_DEADLINE, query).await?;
     let rows = rows.map_err(|error| fault(&error));
     pin_mut!(rows);
-    let mut wanted: BTreeSet<_> = keys.iter().collect();
+    let mut pending_keys: BTreeSet<_> = keys.iter().collect();
     let (mut batch, mut bytes) = (Vec::new(), 0);
     loop {
         let row = rows.next().await.transpose()?;
@@ -281,7 +281,7 @@ async fn reread(
             let row = values(&row, layout)?;
             let key = Key::of(&row, &layout.key)?;
             // A row whose key is equal but has different bytes belongs to another version.
-            if wanted.remove(&key) {
+            if pending_keys.remove(&key) {
                 bytes += row.bytes().len();
                 batch.push((key, row));
             }
@@ -300,10 +300,10 @@ async fn reread(
             break;
         }
     }
-    if wanted.is_empty() {
+    if pending_keys.is_empty() {
         return Ok(());
     }
-    let missing = wanted.len();
+    let missing = pending_keys.len();
     Err(Fault::new(
         ErrorCode::Internal,
         format!("{missing} rows that were changed before the snapshot are not in it"),

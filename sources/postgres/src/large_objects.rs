@@ -17,7 +17,7 @@ use std::fmt;
 const PAGES_PER_BLOCK: u64 = 4;
 
 /// The maximum number of bytes that one statement writes.
-const MOST_WRITE: usize = 256 * 1024;
+const MAX_WRITE_BYTES: usize = 256 * 1024;
 
 /// The chunk size in bytes, if pages cannot be read directly.
 const CHUNK: i32 = 256 * 1024;
@@ -279,7 +279,7 @@ async fn write(
         if let (Some(chunk), Some((oid, offset, bytes))) = (&chunk, &mut pending)
             && chunk.oid == *oid
             && *offset + bytes.len() as u64 == chunk.offset
-            && bytes.len() + chunk.bytes.len() <= MOST_WRITE
+            && bytes.len() + chunk.bytes.len() <= MAX_WRITE_BYTES
         {
             bytes.extend_from_slice(&chunk.bytes);
             continue;

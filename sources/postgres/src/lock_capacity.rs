@@ -65,7 +65,7 @@ impl LockCapacity {
 
 /// Whether the lock table was full. The same SQLSTATE also covers a backend that ran out of its own
 /// memory.
-fn is_of_locks(fault: &Fault) -> bool {
+fn is_lock_table_full(fault: &Fault) -> bool {
     let is_of_memory = sql_state(fault) == Some(OUT_OF_MEMORY);
     is_of_memory && !fault.message.contains("out of memory") || fault.message.contains(SETTING)
 }
@@ -73,11 +73,11 @@ fn is_of_locks(fault: &Fault) -> bool {
 /// Adds a remedy to `fault` if the server could not lock `tables` tables. Returns other errors
 /// unchanged.
 pub(crate) async fn explain(session: &Session, fault: Fault, tables: usize) -> Fault {
-    if !is_of_locks(&fault) {
+    if !is_lock_table_full(&fault) {
         return fault;
     }
     match LockCapacity::read(session).await {
-        Ok(room) => room.too_small(fault, tables),
+        Ok(capacity) => capacity.too_small(fault, tables),
         Err(_) => fault,
     }
 }
@@ -105,17 +105,17 @@ mod tests {
                 false,
             ),
         ] {
-            assert_eq!(is_of_locks(&fault(message)), expected, "{message}");
+            assert_eq!(is_lock_table_full(&fault(message)), expected, "{message}");
         }
         // The default settings: 64 locks for each of 100 transactions.
-        let room = LockCapacity {
+        let capacity = LockCapacity {
             locks: 6400,
             transactions: 100,
         };
         for (tables, value, passes) in
             [(3000, 161, true), (5000, 161, false), (50_000, 1251, false)]
         {
-            let told = room.too_small(fault("out of shared memory (53200)"), tables);
+            let told = capacity.too_small(fault("out of shared memory (53200)"), tables);
             assert_eq!(told.is_retryable(), passes, "{tables} tables");
             let hint = told.hint.clone().unwrap_or_default();
             assert!(hint.contains(&format!("{SETTING} = {value};")), "{hint}");

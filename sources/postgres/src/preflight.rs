@@ -27,7 +27,7 @@ use crate::session::{Purpose, Session};
 const CONNECTIONS: usize = 8;
 
 /// The number of databases that are checked concurrently.
-const AT_ONCE: usize = 3;
+const CONCURRENT_DATABASE_CHECKS: usize = 3;
 
 /// The parameters of a preflight check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,12 +85,14 @@ pub(crate) async fn check_with(
     // This runs alone, because it counts the open sessions.
     let of_server = server::look(env, dsn, session, databases.len(), request).await?;
     let shared = pooler::look(env, dsn, session);
-    let mut looks = Vec::new();
+    let mut checks = Vec::new();
     for database in &databases {
-        looks.push(database::look(env, dsn, database, request, reuse));
+        checks.push(database::look(env, dsn, database, request, reuse));
     }
-    let looks = stream::iter(looks).buffered(AT_ONCE).try_collect();
-    let (mut findings, reports) = try_join!(shared, looks)?;
+    let checks = stream::iter(checks)
+        .buffered(CONCURRENT_DATABASE_CHECKS)
+        .try_collect();
+    let (mut findings, reports) = try_join!(shared, checks)?;
     findings.extend(of_server);
     let mut report = Report {
         version: session.info().version,
@@ -105,10 +107,10 @@ pub(crate) async fn check_with(
 }
 
 fn choose(present: Vec<Database>, request: &Request) -> Result<Vec<Database>, Fault> {
-    let Some(wanted) = &request.databases else {
+    let Some(requested) = &request.databases else {
         return Ok(present.into_iter().filter(Database::is_ordinary).collect());
     };
-    let missing = wanted
+    let missing = requested
         .iter()
         .find(|name| !present.iter().any(|database| database.name == **name));
     if let Some(name) = missing {
@@ -116,6 +118,6 @@ fn choose(present: Vec<Database>, request: &Request) -> Result<Vec<Database>, Fa
     }
     Ok(present
         .into_iter()
-        .filter(|database| wanted.contains(&database.name))
+        .filter(|database| requested.contains(&database.name))
         .collect())
 }

@@ -19,7 +19,7 @@ pub use answer::ServerInfo;
 pub use cancel::Canceller;
 pub use copy_out::CopyOut;
 pub use error::{describe, fault, is_password_missing};
-pub(crate) use error::{is_lasting, server_fault, sql_state};
+pub(crate) use error::{is_permanent_read_error, server_fault, sql_state};
 pub(crate) use locks::name_holders;
 pub use pinned::Purpose;
 pub(crate) use transport::{Channel, Stream, open};
@@ -283,7 +283,7 @@ impl Session {
             self.execute("SAVEPOINT attempt").await?;
         }
         let done = match work.await {
-            Err(fault) if !is_lasting(&fault) => return Err(fault),
+            Err(fault) if !is_permanent_read_error(&fault) => return Err(fault),
             done => done,
         };
         if is_inside {

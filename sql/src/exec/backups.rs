@@ -12,9 +12,9 @@ use crate::syntax::ast::{AlterBackup, BackupDetail, ShowBackup, ShowBackups};
 use crate::syntax::expression::{Expr, Str};
 
 /// The maximum number of backups listed by id unless both time bounds are given, as in CockroachDB.
-const MOST_IDS: usize = 50;
+const MAX_LISTED_BACKUPS: usize = 50;
 /// The maximum number of problems listed in an error.
-const MOST_PROBLEMS: usize = 10;
+const MAX_LISTED_PROBLEMS: usize = 10;
 
 /// The time bounds of a list.
 struct TimeBounds {
@@ -65,15 +65,15 @@ impl Execution<'_> {
         let mut chains = self.api().list_backups(request).await?.chains;
         if by_id {
             let backups = chains.into_iter().flat_map(|chain| chain.backups);
-            let mut wanted: Vec<_> = backups
+            let mut matching: Vec<_> = backups
                 .map(|backup| (time_of(&backup.end), backup))
                 .filter(|(end, _)| between.holds(*end))
                 .collect();
-            wanted.sort_by(|(left, _), (right, _)| right.cmp(left));
+            matching.sort_by(|(left, _), (right, _)| right.cmp(left));
             if !between.is_closed() {
-                self.leave_out(&mut wanted).await;
+                self.truncate_with_notice(&mut matching).await;
             }
-            for (end, backup) in wanted {
+            for (end, backup) in matching {
                 let mut row = vec![Value::Text(backup.id), end.map_or(Value::Null, Value::Time)];
                 if show.has_revision_start {
                     row.push(time(&backup.revision_start));
@@ -104,10 +104,10 @@ impl Execution<'_> {
     }
 
     /// Truncates a list that lacks a time bound, and sends a notice about it.
-    async fn leave_out<T>(&self, list: &mut Vec<T>) {
-        let more = list.len().saturating_sub(MOST_IDS);
+    async fn truncate_with_notice<T>(&self, list: &mut Vec<T>) {
+        let more = list.len().saturating_sub(MAX_LISTED_BACKUPS);
         if more > 0 {
-            list.truncate(MOST_IDS);
+            list.truncate(MAX_LISTED_BACKUPS);
             let text = format!("{more} older backups are not listed");
             let hint = "bound the list with NEWER THAN and OLDER THAN to see all of a time";
             self.notice(text, Some(hint)).await;
@@ -232,7 +232,7 @@ fn broken(shown: &v1::ShowBackupResponse) -> SqlError {
         "the backup has missing or damaged files",
     );
     let mut listed: Vec<&str> = problems.iter().map(String::as_str).collect();
-    listed.truncate(MOST_PROBLEMS);
+    listed.truncate(MAX_LISTED_PROBLEMS);
     let left_out = (problems.len() - listed.len()) as u64 + shown.problems_left_out;
     let mut detail = listed.join("\n");
     if left_out > 0 {

@@ -124,7 +124,7 @@ impl Execution<'_> {
                 target: None,
             };
             for member in self.api().check_source(check).await?.members {
-                look(&member, &names, lines);
+                describe_member_check(&member, &names, lines);
             }
         }
         let mut workers = self.api().cluster_status().await?.workers;
@@ -187,8 +187,10 @@ impl Execution<'_> {
         };
         let layers = self.api().show_backup(shown).await?.layers;
         // For a restore to a log position, the response does not say which layers are read.
-        let is_told = layers.iter().any(|layer| layer.is_read);
-        let read = layers.iter().filter(|layer| layer.is_read || !is_told);
+        let knows_read_layers = layers.iter().any(|layer| layer.is_read);
+        let read = layers
+            .iter()
+            .filter(|layer| layer.is_read || !knows_read_layers);
         lines.extend(read.map(layer_line));
         for member in answer.members {
             lines.push(format!("member: {}", member.name));
@@ -219,11 +221,11 @@ impl Execution<'_> {
         let layer = self.layer_end(verify)?;
         let reading = self.chain(&verify.subdir, &verify.collection, &verify.options);
         let chain = reading.await?;
-        let is_meant = |shown: &&v1::Layer| {
+        let is_selected = |shown: &&v1::Layer| {
             let end = layer.as_ref().map(|layer| time_of(layer));
             end.is_none_or(|end| end == time_of(&shown.end))
         };
-        let read: Vec<&v1::Layer> = chain.layers.iter().filter(is_meant).collect();
+        let read: Vec<&v1::Layer> = chain.layers.iter().filter(is_selected).collect();
         lines.extend(read.iter().map(|layer| layer_line(layer)));
         let (objects, bytes) = (
             read.iter().map(|layer| layer.objects).sum::<u64>(),
@@ -309,7 +311,7 @@ fn layer_line(layer: &v1::Layer) -> String {
 
 /// Appends a member's check results: the size of the named targets, and the findings that block a
 /// backup.
-fn look(member: &v1::CheckedMember, named: &[String], lines: &mut Vec<String>) {
+fn describe_member_check(member: &v1::CheckedMember, named: &[String], lines: &mut Vec<String>) {
     if let Some(fault) = &member.fault {
         lines.push(format!(
             "member {} could not be looked at: {}",

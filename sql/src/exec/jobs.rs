@@ -12,17 +12,17 @@ use crate::rows::{Rows, Value};
 use crate::syntax::ast::{ControlJobs, JobSet, JobType, JobVerb, ShowJobs};
 
 /// The maximum number of jobs to list, which is the cluster's own limit.
-const MOST_JOBS: u32 = 10_000;
+const MAX_LISTED_JOBS: u32 = 10_000;
 /// The maximum length of a description in the list, in characters.
 const DESCRIPTION: usize = 100;
 /// The number of jobs awaited concurrently.
-const WAITED_FOR: usize = 64;
+const MAX_CONCURRENT_WAITS: usize = 64;
 
 impl Execution<'_> {
     async fn list_jobs(&self, all: bool) -> Result<Vec<v1::Job>, SqlError> {
         let request = v1::ListJobsRequest {
             all,
-            limit: MOST_JOBS,
+            limit: MAX_LISTED_JOBS,
             ..v1::ListJobsRequest::default()
         };
         let mut jobs = self.api().list_jobs(request).await?.jobs;
@@ -87,7 +87,7 @@ impl Execution<'_> {
     async fn jobs_when_over(&self, ids: &[u64]) -> Result<Vec<v1::Job>, SqlError> {
         let known = self.jobs(ids).await?;
         let mut jobs = Vec::new();
-        for jobs_at_once in known.chunks(WAITED_FOR) {
+        for jobs_at_once in known.chunks(MAX_CONCURRENT_WAITS) {
             let waiting = jobs_at_once.iter().map(|job| self.wait_until_over(job.id));
             jobs.extend(futures::future::try_join_all(waiting).await?);
         }

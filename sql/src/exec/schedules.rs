@@ -6,7 +6,7 @@ use holdfast_types::{JobKind, JobOption};
 
 use super::schedule_options::{ScheduleOptions, twice};
 use super::schedule_text::{backup_of, created};
-use super::submit::one_encryption;
+use super::submit::check_single_encryption;
 use super::targets::Naming;
 use super::{Execution, StatementResult, columns};
 use crate::error::{SqlError, state};
@@ -54,7 +54,7 @@ impl Execution<'_> {
     ) -> Result<v1::CreateScheduleRequest, SqlError> {
         let options = &create.options;
         self.refuse_options(options, &REFUSED)?;
-        one_encryption(options)?;
+        check_single_encryption(options)?;
         let mut requested = ScheduleOptions::default();
         for option in &create.schedule_options {
             requested.take(self, option)?;
@@ -253,7 +253,7 @@ impl Execution<'_> {
                 shared.join(", ")
             )));
         }
-        one_encryption(options)?;
+        check_single_encryption(options)?;
         let history = self.option_bool(options, "revision_history")?;
         let keys = self.encryption(options)?;
         let is_empty =

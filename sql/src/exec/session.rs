@@ -60,7 +60,7 @@ impl SqlSession {
     pub(crate) fn new(user: &str, database: &str) -> Self {
         let variables: BTreeMap<String, String> = VARIABLES
             .iter()
-            .map(|name| ((*name).to_owned(), usual(name).to_owned()))
+            .map(|name| ((*name).to_owned(), default_value_of(name).to_owned()))
             .collect();
         let mut session = Self {
             user: user.to_owned(),
@@ -135,9 +135,13 @@ impl SqlSession {
         name: &str,
         value: &str,
     ) -> Result<Option<(&'static str, String)>, SqlError> {
-        let is_usual = value.eq_ignore_ascii_case("default")
+        let is_default = value.eq_ignore_ascii_case("default")
             || name == "timezone" && value.eq_ignore_ascii_case("local");
-        let value = if is_usual { usual(name) } else { value };
+        let value = if is_default {
+            default_value_of(name)
+        } else {
+            value
+        };
         self.show(name)?;
         let refuse = |why: &str| {
             Err(SqlError::new(
@@ -267,7 +271,7 @@ fn spelling(name: &str) -> &'static str {
     }
 }
 
-fn usual(name: &str) -> &'static str {
+fn default_value_of(name: &str) -> &'static str {
     match name {
         "bytea_output" => "hex",
         "client_encoding" | "server_encoding" => "UTF8",

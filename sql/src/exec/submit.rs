@@ -25,14 +25,14 @@ impl Execution<'_> {
             )
             .await;
         }
-        self.tell_as_of(&request.as_of).await;
+        self.send_as_of_notice(&request.as_of).await;
         let submitted = self.api().submit_backup(request).await?;
         self.finish("BACKUP", submitted, is_detached).await
     }
 
     /// Sends a notice with the time and its UTC offset, because the statement may not have
     /// specified one.
-    async fn tell_as_of(&self, as_of: &str) {
+    async fn send_as_of_notice(&self, as_of: &str) {
         if let Ok(AsOf::Time(time)) = as_of.parse() {
             let shown = self.session.zone().show(time);
             self.notice(format!("as of {shown}"), None).await;
@@ -44,7 +44,7 @@ impl Execution<'_> {
         backup: &Backup,
     ) -> Result<v1::SubmitBackupRequest, SqlError> {
         let options = &backup.options;
-        one_encryption(options)?;
+        check_single_encryption(options)?;
         // Two options request what always happens. A locality's data goes only to its own store
         // (`strict storage locality`), and the metrics cover every schedule's backups
         // (`updates_cluster_monitoring_metrics`).
@@ -80,16 +80,16 @@ impl Execution<'_> {
         let is_detached = self.detached("RESTORE", &restore.options).await?;
         let request = self.restore_request(restore).await?;
         if is_detached {
-            self.refuse_restore(request.clone()).await?;
+            self.precheck_restore(request.clone()).await?;
         }
-        self.tell_as_of(&request.as_of).await;
+        self.send_as_of_notice(&request.as_of).await;
         let submitted = self.api().submit_restore(request).await?;
         self.finish("RESTORE", submitted, is_detached).await
     }
 
     /// Checks a detached restore for blocking findings before submitting it, because the user will
     /// not see the job fail.
-    async fn refuse_restore(&self, request: v1::SubmitRestoreRequest) -> Result<(), SqlError> {
+    async fn precheck_restore(&self, request: v1::SubmitRestoreRequest) -> Result<(), SqlError> {
         let answer = match self.api().check_restore(request).await {
             Ok(answer) => answer,
             // The check is unsupported, or no worker can run it now. The job will wait for one.
@@ -414,11 +414,11 @@ fn check_restore_options(restore: &Restore) -> Result<(), SqlError> {
     if options.has("verify_backup_table_data") && !options.has("schema_only") {
         return refuse("verify_backup_table_data restores no rows: add schema_only");
     }
-    one_encryption(options)
+    check_single_encryption(options)
 }
 
 /// Checks that a passphrase and KMS keys are not both given.
-pub(super) fn one_encryption(options: &Options) -> Result<(), SqlError> {
+pub(super) fn check_single_encryption(options: &Options) -> Result<(), SqlError> {
     if options.has("kms") && options.has("encryption_passphrase") {
         return Err(SqlError::new(
             state::INVALID_PARAMETER_VALUE,

@@ -10,7 +10,7 @@ use super::{Execution, canceled};
 use crate::error::{SqlError, state};
 
 /// The maximum wait of `WHEN COMPLETE`, as in CockroachDB.
-const MOST_PATIENCE: Duration = Duration::from_secs(24 * 3600);
+const MAX_COMPLETION_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns a job's state, or `None` for a state from a newer release.
 pub(super) fn state_of(job: &Job) -> Option<JobState> {
@@ -24,7 +24,7 @@ fn is_over(job: &Job) -> bool {
 }
 
 /// Adds a note to the error that the job continues in the background.
-fn goes_on(job: u64, error: SqlError) -> SqlError {
+fn note_job_continues(job: u64, error: SqlError) -> SqlError {
     error
         .detail(format!("job {job} goes on in the background"))
         .hint(format!(
@@ -55,7 +55,7 @@ impl Execution<'_> {
         let followed = tokio::select! {
             biased;
             followed = following => followed,
-            () = self.cancelled.cancelled() => return Err(goes_on(job, canceled())),
+            () = self.cancelled.cancelled() => return Err(note_job_continues(job, canceled())),
         };
         let seen = match followed {
             Ok(Some(seen)) if is_over(&seen) || state_of(&seen) == Some(JobState::Paused) => seen,
@@ -64,11 +64,11 @@ impl Execution<'_> {
                     state::SYSTEM_ERROR,
                     format!("the watch of job {job} ended before the job did"),
                 );
-                return Err(goes_on(job, error));
+                return Err(note_job_continues(job, error));
             }
             Err(fault) => {
                 let error = SqlError::from(fault.context(format_args!("waiting for job {job}")));
-                return Err(goes_on(job, error));
+                return Err(note_job_continues(job, error));
             }
         };
         for note in &seen.notes {
@@ -98,7 +98,7 @@ impl Execution<'_> {
                 format!("the watch of job {job} ended before the job did"),
             ))
         };
-        match tokio::time::timeout(MOST_PATIENCE, following).await {
+        match tokio::time::timeout(MAX_COMPLETION_WAIT, following).await {
             Ok(job) => job,
             Err(_) => Err(SqlError::new(
                 state::NOT_IN_PREREQUISITE_STATE,

@@ -13,7 +13,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 /// The maximum age of the cached file contents.
-const FRESH: Duration = Duration::from_secs(10);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// PostgreSQL's ALPN protocol name.
 pub(super) const PROTOCOL: &[u8] = b"postgresql";
 
@@ -113,7 +113,7 @@ impl Certificate {
         let before = {
             let mut known = self.known();
             let age = known.looked.map(|looked| now.saturating_sub(looked));
-            if age.is_some_and(|age| age < FRESH) {
+            if age.is_some_and(|age| age < RECHECK_INTERVAL) {
                 return known.identity.clone();
             }
             known.looked = Some(now);

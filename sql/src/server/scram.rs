@@ -153,9 +153,9 @@ impl Exchange {
             .ok()
             .and_then(|proof| proof.try_into().ok())
             .ok_or_else(|| broken("the proof is none"))?;
-        let said = format!("{},{},{bare}", self.client_first, self.server_first);
+        let auth_message = format!("{},{},{bare}", self.client_first, self.server_first);
         let verifier = &self.credential.verifier;
-        let signature = sign(&verifier.stored_key, &said);
+        let signature = sign(&verifier.stored_key, &auth_message);
         let mut client_key = proof;
         for (key, signature) in client_key.iter_mut().zip(signature.as_ref()) {
             *key ^= signature;
@@ -163,7 +163,7 @@ impl Exchange {
         let found = digest::digest(&digest::SHA256, &client_key);
         let fits =
             constant_time::verify_slices_are_equal(found.as_ref(), &verifier.stored_key).is_ok();
-        let proof = STANDARD.encode(sign(&verifier.server_key, &said));
+        let proof = STANDARD.encode(sign(&verifier.server_key, &auth_message));
         match fits && self.credential.exists {
             true => Ok(format!("v={proof}")),
             false => Err(ScramError::WrongPassword),

@@ -62,7 +62,7 @@ pub(super) async fn start(
 }
 
 async fn read(wire: &mut Wire, shared: &ServerContext) -> Option<Startup> {
-    match hear(wire, shared).await {
+    match read_startup_message(wire, shared).await {
         Ok(startup) => Some(startup),
         Err(LoginError::Told(error)) => {
             wire.fatal(error).await;
@@ -73,7 +73,10 @@ async fn read(wire: &mut Wire, shared: &ServerContext) -> Option<Startup> {
 }
 
 /// Handles negotiation messages until the startup message arrives.
-async fn hear(wire: &mut Wire, shared: &ServerContext) -> Result<Startup, LoginError> {
+async fn read_startup_message(
+    wire: &mut Wire,
+    shared: &ServerContext,
+) -> Result<Startup, LoginError> {
     for _ in 0..=MAX_REQUESTS {
         let identity = match wire.identity() {
             None => shared.identity().await,

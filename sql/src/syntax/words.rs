@@ -81,13 +81,13 @@ pub(crate) fn is_plain(name: &str) -> bool {
 /// Returns the word in `list` that the user probably meant.
 pub(crate) fn nearest<'a>(typed: &str, list: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // Allow one typo in a short word, and two in a longer one.
-    let most = if typed.chars().count() < 5 { 1 } else { 2 };
+    let max_distance = if typed.chars().count() < 5 { 1 } else { 2 };
     let distances = list.into_iter().map(|word| {
         let distance = strsim::damerau_levenshtein(&typed.to_uppercase(), &word.to_uppercase());
         (distance, word)
     });
     distances
-        .filter(|(distance, _)| (1..=most).contains(distance))
+        .filter(|(distance, _)| (1..=max_distance).contains(distance))
         .min()
         .map(|(_, word)| word)
 }

@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long a job may run, including faults, before changes to the tables are suspended.
-const SOON: Duration = Duration::from_secs(20);
+const LATE_AFTER: Duration = Duration::from_secs(20);
 
 /// The timeout for a job, including faults.
 const PATIENCE: Duration = Duration::from_secs(180);
 
 /// The maximum number of faults per job.
-const MOST: u32 = 6;
+const MAX_FAULTS_PER_JOB: u32 = 6;
 
 /// How often each event has happened.
 pub(crate) type EventCounts = std::collections::BTreeMap<&'static str, u32>;
@@ -44,11 +44,11 @@ pub(crate) async fn until_over(
     is_late: &AtomicBool,
 ) -> v1::Job {
     let started = Instant::now();
-    let troubles = random.random_range(2..=MOST);
+    let troubles = random.random_range(2..=MAX_FAULTS_PER_JOB);
     let mut done = 0;
     loop {
         let now = look(cluster, job).await;
-        let late = started.elapsed() > SOON && !is_over(&now);
+        let late = started.elapsed() > LATE_AFTER && !is_over(&now);
         is_late.store(late, Ordering::Relaxed);
         if is_over(&now) {
             return now;

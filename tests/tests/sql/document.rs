@@ -10,7 +10,7 @@ use holdfast_postgres_testing::Server;
 use std::path::PathBuf;
 
 const PROMPT: &str = "bank=> ";
-const GOES_ON: &str = "bank-> ";
+const CONTINUATION_PROMPT: &str = "bank-> ";
 /// The collection URI used in the document.
 const COLLECTION: &str = "file:///backups/bank";
 /// The server address used in the document.
@@ -48,7 +48,7 @@ fn parts(text: &str) -> Vec<Part> {
         } else if is_console {
             match parts.last_mut() {
                 Some(Part::Statement { shown, output })
-                    if output.is_empty() && line.starts_with(GOES_ON) =>
+                    if output.is_empty() && line.starts_with(CONTINUATION_PROMPT) =>
                 {
                     shown.push(line.to_owned());
                 }
@@ -119,7 +119,7 @@ impl Substitutions {
         let lines = shown.iter().map(|line| {
             let line = line
                 .strip_prefix(PROMPT)
-                .or_else(|| line.strip_prefix(GOES_ON));
+                .or_else(|| line.strip_prefix(CONTINUATION_PROMPT));
             line.unwrap_or_default()
         });
         let statement = lines.collect::<Vec<_>>().join("\n");

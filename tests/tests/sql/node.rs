@@ -147,11 +147,11 @@ impl SqlNode {
     pub(crate) fn ask(&self, statement: &str) -> String {
         let mut command = self.command(&[statement]);
         let output = command.arg("-At").output().expect("psql starts");
-        let said = match output.stdout.is_empty() {
+        let text = match output.stdout.is_empty() {
             true => output.stderr,
             false => output.stdout,
         };
-        String::from_utf8_lossy(&said).trim().to_owned()
+        String::from_utf8_lossy(&text).trim().to_owned()
     }
 
     /// Kills the process with `kill -9` and restarts it. The SQL port must be fixed.
@@ -183,11 +183,11 @@ impl SqlNode {
     pub(crate) fn until(&self, statement: &str, expected: &str) {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let said = self.ask(statement);
-            if said == expected {
+            let text = self.ask(statement);
+            if text == expected {
                 return;
             }
-            assert!(Instant::now() < deadline, "{statement}: {said}");
+            assert!(Instant::now() < deadline, "{statement}: {text}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }

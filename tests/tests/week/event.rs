@@ -165,8 +165,8 @@ impl Draws {
         let source = self.random.random_range(0..self.sources);
         // Most outages are short.
         let share: f64 = self.random.random_range(0.0..1.0);
-        let most = self.longest.as_secs_f64() / SHORTEST.as_secs_f64();
-        let time = SHORTEST.mul_f64(most.powf(share * share));
+        let max_ratio = self.longest.as_secs_f64() / SHORTEST.as_secs_f64();
+        let time = SHORTEST.mul_f64(max_ratio.powf(share * share));
         (event, source, time)
     }
 }

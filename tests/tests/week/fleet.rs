@@ -20,7 +20,7 @@ const NAMES: [&str; 2] = ["west", "east"];
 const WORKERS_PER_ZONE: usize = 2;
 /// The maximum number of lost coordinators. Workers start with the addresses of the first three,
 /// and learn the others from them.
-const MOST_LOST: usize = 2;
+const MAX_LOST_COORDINATORS: usize = 2;
 /// The number of fulls that an expiry keeps.
 const KEPT_FULLS: u32 = 3;
 
@@ -92,7 +92,9 @@ impl Fleet {
                 self.sources[source].change_address(client).await;
                 format!("{name}: moved to another address")
             }
-            Event::LostCoordinator if self.cluster.coordinators.len() < 3 + MOST_LOST => {
+            Event::LostCoordinator
+                if self.cluster.coordinators.len() < 3 + MAX_LOST_COORDINATORS =>
+            {
                 let leader = self.cluster.leader().await;
                 self.cluster.replace_coordinator(leader).await;
                 "the leader was lost, and replaced".to_owned()
@@ -236,7 +238,7 @@ impl Fleet {
 
     /// Waits, without intervening, until the cluster is healthy and every source has a backup that
     /// ends after `since`.
-    pub(crate) async fn until_well(&self, since: Timestamp) {
+    pub(crate) async fn until_healthy(&self, since: Timestamp) {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let behind = self.behind(since).await;

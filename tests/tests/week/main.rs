@@ -70,7 +70,7 @@ async fn a_fleet_is_well_after_a_week_of_outages_and_every_promise_is_kept() {
             since = clock.now();
         }
     }
-    fleet.until_well(since).await;
+    fleet.until_healthy(since).await;
     log.tell("all is well");
 
     fleet.rest().await;

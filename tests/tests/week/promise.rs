@@ -11,13 +11,13 @@ use crate::source::{Source, target};
 
 /// The gap between a layer's end time and its snapshot. Definitions are unknown during that gap, so
 /// instants in it are rejected.
-const BEING_ENDED: Millis = Millis(10_000);
+const SNAPSHOT_GAP: Millis = Millis(10_000);
 
 /// The rejection message for an instant in a longer gap. Another instant is then drawn.
 const TOO_EARLY: &str = "the end of the layer before was seen at";
 
 /// The number of concurrent restores.
-const AT_ONCE: usize = 4;
+const CONCURRENT_RESTORES: usize = 4;
 
 /// A time that can be restored.
 #[derive(Debug, Clone)]
@@ -100,7 +100,7 @@ async fn promises(client: &GrpcClient, source: &Source, random: &mut StdRng) -> 
 
 /// Returns an instant between the end of the previous layer and `end`.
 fn inside(start: Timestamp, end: &Promise, random: &mut StdRng) -> Option<Promise> {
-    let known = start.plus(BEING_ENDED);
+    let known = start.plus(SNAPSHOT_GAP);
     if known >= end.at {
         return None;
     }
@@ -125,7 +125,7 @@ pub(crate) async fn check(
     let (mut copies, mut kept) = (0, 0);
     while kept < most && !left.is_empty() {
         let mut restores = Vec::new();
-        while restores.len() < AT_ONCE.min(most - kept) && !left.is_empty() {
+        while restores.len() < CONCURRENT_RESTORES.min(most - kept) && !left.is_empty() {
             let promise = left.swap_remove(random.random_range(0..left.len()));
             copies += 1;
             let copy = format!("then_{copies}");

@@ -118,11 +118,11 @@ impl Agent {
         self.shared.stats.update().leader = None;
     }
 
-    /// Drops a lease and stops its task immediately. `last_word`, if any, is sent to the leader
+    /// Drops a lease and stops its task immediately. `final_report`, if any, is sent to the leader
     /// once the task is completely gone.
-    pub(super) fn drop_lease(&mut self, lease: Lease, last_word: Option<LeaseReportBody>) {
+    pub(super) fn drop_lease(&mut self, lease: Lease, final_report: Option<LeaseReportBody>) {
         if self.held.remove(&lease).is_some() {
-            self.dying.insert(lease, last_word);
+            self.dying.insert(lease, final_report);
             let mut stats = self.shared.stats.update();
             stats.lost += 1;
             stats.leases = self.held.len();
@@ -140,16 +140,16 @@ impl Agent {
     /// report waits until it is gone.
     pub(super) fn release_unheld(&mut self, lease: Lease) {
         match self.dying.get_mut(&lease) {
-            Some(last_word) => {
-                last_word.get_or_insert(LeaseReportBody::Released);
+            Some(final_report) => {
+                final_report.get_or_insert(LeaseReportBody::Released);
             }
-            None => self.say_of(lease, LeaseReportBody::Released),
+            None => self.report_unheld(lease, LeaseReportBody::Released),
         }
     }
 
     /// Reports on a lease that this worker does not hold, without awaiting an acknowledgement. The
     /// leader asks again if necessary.
-    pub(super) fn say_of(&mut self, lease: Lease, body: LeaseReportBody) {
+    pub(super) fn report_unheld(&mut self, lease: Lease, body: LeaseReportBody) {
         let report = LeaseReport {
             lease,
             sequence: UNHELD,
@@ -159,7 +159,7 @@ impl Agent {
     }
 
     /// Cleans up tasks that ended without a final report, so that their leases do not appear alive.
-    fn bury_the_dead(&mut self) {
+    fn reap_ended_tasks(&mut self) {
         let dead: Vec<Lease> = self
             .held
             .iter()
@@ -167,18 +167,18 @@ impl Agent {
             .map(|(lease, _)| *lease)
             .collect();
         for lease in dead {
-            self.bury(lease);
+            self.reap_task(lease);
         }
     }
 
     /// Cleans up after a task that is completely gone.
-    fn bury(&mut self, lease: Lease) {
+    fn reap_task(&mut self, lease: Lease) {
         if self.held.contains_key(&lease) {
             warn!(%lease, "task ended without a report");
             self.drop_lease(lease, Some(LeaseReportBody::Released));
         }
-        if let Some(last_word) = self.dying.remove(&lease).flatten() {
-            self.say_of(lease, last_word);
+        if let Some(final_report) = self.dying.remove(&lease).flatten() {
+            self.report_unheld(lease, final_report);
         }
     }
 
@@ -194,7 +194,7 @@ impl Agent {
         if self.shared.lifecycle.leaving.is_cancelled() && !self.has_left {
             self.leave(now, context);
         }
-        self.bury_the_dead();
+        self.reap_ended_tasks();
         self.keep_session(now);
     }
 
@@ -428,7 +428,7 @@ impl Handler<TaskGone> for Agent {
     type Result = ();
 
     fn handle(&mut self, TaskGone(lease): TaskGone, _: &mut Self::Context) {
-        self.bury(lease);
+        self.reap_task(lease);
     }
 }
 

@@ -18,7 +18,7 @@ use crate::task::{check_restore, definitions};
 impl Agent {
     pub(super) fn order_check(&mut self, wire: v1::CheckOrder, context: &Context<Self>) {
         let question = wire.question;
-        let refusal = match CheckOrder::try_from(wire) {
+        let admission = match CheckOrder::try_from(wire) {
             Err(fault) => Err(fault),
             Ok(order) => match Arc::clone(&self.checks).try_acquire_owned() {
                 Ok(permit) => Ok((order, permit)),
@@ -29,7 +29,7 @@ impl Agent {
                 .hint("try again in a moment")),
             },
         };
-        let (order, permit) = match refusal {
+        let (order, permit) = match admission {
             Ok(accepted) => accepted,
             Err(fault) => {
                 return self.check_done(&CheckAnswer {
@@ -41,7 +41,7 @@ impl Agent {
         let shared = Arc::clone(&self.shared);
         let agent = context.address();
         tokio::task::spawn_local(async move {
-            let outcome = look(&shared, &order).await;
+            let outcome = run_check_order(&shared, &order).await;
             drop(permit);
             let answer = CheckAnswer { question, outcome };
             // If the agent is gone, the result is not needed.
@@ -66,7 +66,7 @@ impl Handler<CheckDone> for Agent {
     }
 }
 
-async fn look(shared: &Core, order: &CheckOrder) -> Result<CheckReport, Fault> {
+async fn run_check_order(shared: &Core, order: &CheckOrder) -> Result<CheckReport, Fault> {
     let what = match &order.what {
         CheckWhat::Backup => format!("looking at member {}", order.member.name),
         CheckWhat::Hold(hold) => format!("looking at hold {hold} on member {}", order.member.name),
@@ -77,14 +77,14 @@ async fn look(shared: &Core, order: &CheckOrder) -> Result<CheckReport, Fault> {
             format!("looking for names on member {}", order.member.name)
         }
     };
-    let looking = async {
+    let checking = async {
         if !order.kind.is_logged() {
             return match &order.what {
                 CheckWhat::Missing(target) => {
                     let source = shared.sources.member(order.kind, &order.member)?;
                     source.missing(target).await.map(names)
                 }
-                _ => answers(shared, order).await.map(whole),
+                _ => check_reachable(shared, order).await.map(whole),
             };
         }
         let source = shared.sources.logged(order.kind, &order.member)?;
@@ -106,7 +106,7 @@ async fn look(shared: &Core, order: &CheckOrder) -> Result<CheckReport, Fault> {
             CheckWhat::AllHolds => source.look_at_holds().await.map(standings),
         }
     };
-    match tokio::time::timeout(CHECK_DEADLINE, looking).await {
+    match tokio::time::timeout(CHECK_DEADLINE, checking).await {
         Ok(outcome) => outcome.map_err(|fault| fault.context(what)),
         Err(_) => Err(Fault::new(
             ErrorCode::DeadlineExceeded,
@@ -151,7 +151,7 @@ fn standing(found: HoldStatus) -> v1::HoldStanding {
 }
 
 /// Checks a source that can be read as of a past time. It only needs to be reachable.
-async fn answers(shared: &Core, order: &CheckOrder) -> Result<MemberCheck, Fault> {
+async fn check_reachable(shared: &Core, order: &CheckOrder) -> Result<MemberCheck, Fault> {
     debug_assert_eq!(order.kind.position_kind(), PositionKind::Hlc);
     let source = shared.sources.member(order.kind, &order.member)?;
     let position = source.position(Hlc::ZERO.into()).await?;
@@ -173,23 +173,23 @@ async fn answers(shared: &Core, order: &CheckOrder) -> Result<MemberCheck, Fault
     })
 }
 
-/// Encodes the report as JSON of at most about `most` bytes. Blocking findings are kept first, and
+/// Encodes the report as JSON of at most about `max_bytes` bytes. Blocking findings are kept first, and
 /// passing ones are dropped first.
-fn encode(mut report: MemberCheck, most: usize) -> Bytes {
+fn encode(mut report: MemberCheck, max_bytes: usize) -> Bytes {
     let whole = to_json(&report);
-    if whole.len() <= most {
+    if whole.len() <= max_bytes {
         return whole;
     }
     let lengths: Vec<usize> = (report.findings.iter())
         .map(|finding| to_json(finding).len() + 1)
         .collect();
-    let mut room = most.saturating_sub(whole.len().saturating_sub(lengths.iter().sum()));
+    let mut remaining = max_bytes.saturating_sub(whole.len().saturating_sub(lengths.iter().sum()));
     let mut kept = vec![false; lengths.len()];
     for level in [CheckLevel::Blocks, CheckLevel::Handled, CheckLevel::Fine] {
         let places = report.findings.iter().zip(&lengths).zip(&mut kept);
         for ((finding, length), kept) in places {
-            if finding.level == level && *length <= room {
-                room -= length;
+            if finding.level == level && *length <= remaining {
+                remaining -= length;
                 *kept = true;
             }
         }

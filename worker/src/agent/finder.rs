@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::bounds::{RECONNECT_FIRST, RECONNECT_MOST, REDIRECTS};
+use crate::bounds::{FIRST_RECONNECT_BACKOFF, MAX_RECONNECT_BACKOFF, REDIRECTS};
 use crate::config::is_address;
 
 /// The maximum number of coordinators to remember. A cluster has three or five.
@@ -97,7 +97,7 @@ impl LeaderFinder {
     /// Records that the stream to the leader ended after `lasted`. The next attempt is immediate,
     /// unless the stream was short-lived.
     pub(crate) fn lost(&mut self, lasted: Duration) {
-        if lasted >= RECONNECT_MOST {
+        if lasted >= MAX_RECONNECT_BACKOFF {
             self.redirects = 0;
             self.tried = 0;
             self.rounds = 0;
@@ -119,9 +119,9 @@ impl LeaderFinder {
 
 /// Returns a backoff between half and all of a duration that doubles with every round.
 fn pause(rounds: u32, random: u64) -> Duration {
-    let whole = RECONNECT_FIRST
+    let whole = FIRST_RECONNECT_BACKOFF
         .saturating_mul(1 << rounds.min(8))
-        .min(RECONNECT_MOST);
+        .min(MAX_RECONNECT_BACKOFF);
     let half = whole / 2;
     let span = u64::try_from(half.as_micros())
         .unwrap_or(u64::MAX)
@@ -158,9 +158,9 @@ mod tests {
     fn pauses_start_short_and_stay_bounded() {
         for random in [0, 1, u64::MAX, 1 << 40] {
             assert!(pause(0, random) <= Duration::from_millis(500));
-            assert!(pause(0, random) >= RECONNECT_FIRST / 2);
+            assert!(pause(0, random) >= FIRST_RECONNECT_BACKOFF / 2);
             for rounds in [1, 7, 100, u32::MAX] {
-                assert!(pause(rounds, random) <= RECONNECT_MOST);
+                assert!(pause(rounds, random) <= MAX_RECONNECT_BACKOFF);
             }
         }
         assert_ne!(pause(3, 17), pause(3, 170_000), "jitter");

@@ -29,7 +29,7 @@ impl Agent {
         let shared = Arc::clone(&self.shared);
         let agent = context.address();
         tokio::task::spawn_local(async move {
-            let outcome = carry_out(&shared, &order).await;
+            let outcome = execute_hold_order(&shared, &order).await;
             drop(permit);
             // If the agent is gone, the leader will repeat the order.
             let _ = agent.send(HoldDone(answer(&order, outcome))).await;
@@ -50,7 +50,7 @@ fn answer(order: &HoldOrder, outcome: Result<(), Fault>) -> HoldAnswer {
     }
 }
 
-async fn carry_out(shared: &Core, order: &HoldOrder) -> Result<(), Fault> {
+async fn execute_hold_order(shared: &Core, order: &HoldOrder) -> Result<(), Fault> {
     let doing = match order.advance_to {
         None => "ending",
         Some(_) => "moving",

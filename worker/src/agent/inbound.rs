@@ -11,7 +11,7 @@ use tracing::{debug, info, warn};
 
 use super::agent_actor::{Agent, HeldLease, LeaderSession, wrong_cluster};
 use super::messages::{Ack, Inbound, SessionStart};
-use crate::bounds::{FENCE_MARGIN, HEARTBEAT_LEAST};
+use crate::bounds::{FENCE_MARGIN, MIN_HEARTBEAT_INTERVAL};
 use crate::task::{TaskContext, TaskHandle};
 
 impl Handler<SessionStart> for Agent {
@@ -25,10 +25,10 @@ impl Handler<SessionStart> for Agent {
         }
         self.cut_session();
         let welcome = &welcomed.welcome;
-        let heartbeat = Duration::from_millis(welcome.heartbeat_ms).max(HEARTBEAT_LEAST);
+        let heartbeat = Duration::from_millis(welcome.heartbeat_ms).max(MIN_HEARTBEAT_INTERVAL);
         let lease_ttl = Duration::from_millis(welcome.lease_ttl_ms)
             .saturating_sub(FENCE_MARGIN)
-            .max(HEARTBEAT_LEAST);
+            .max(MIN_HEARTBEAT_INTERVAL);
         let now = self.now();
         self.session = Some(LeaderSession {
             id: welcomed.session,
@@ -51,7 +51,7 @@ impl Handler<SessionStart> for Agent {
             self.introduced.remove(&lease);
         }
         self.settle_introduced();
-        self.send_again();
+        self.resend_pending_reports();
     }
 }
 
@@ -85,7 +85,7 @@ impl Agent {
     }
 
     /// Resends every unacknowledged report over the new stream.
-    fn send_again(&mut self) {
+    fn resend_pending_reports(&mut self) {
         let reports: Vec<v1::TaskReport> = self
             .held
             .values()
@@ -100,7 +100,7 @@ impl Agent {
     /// Reports to the leader that this worker cannot run a lease.
     fn refuse(&mut self, lease: Lease, fault: Fault) {
         warn!(%lease, %fault, "refusing a lease");
-        self.say_of(lease, LeaseReportBody::Failed { fault });
+        self.report_unheld(lease, LeaseReportBody::Failed { fault });
     }
 
     fn granted(&mut self, wire: v1::TaskGrant, context: &Context<Self>) {
@@ -173,7 +173,7 @@ impl Agent {
             info!(%lease, %fault, "the leader refused a report, dropping its task");
             // Confirm the release of a stale lease. A report that contradicts the leader's state
             // fails the task permanently.
-            let last_word = match fault.code {
+            let final_report = match fault.code {
                 ErrorCode::StaleEpoch => LeaseReportBody::Released,
                 _ => LeaseReportBody::Failed {
                     fault: for_good(fault.clone()),
@@ -181,14 +181,14 @@ impl Agent {
             };
             // If the receiver is gone, the result is not needed.
             let _ = pending.ack.send(Ack::Refused(fault));
-            self.drop_lease(lease, Some(last_word));
+            self.drop_lease(lease, Some(final_report));
             return;
         }
         let _ = pending.ack.send(Ack::Accepted);
         self.shared.stats.update().reports += 1;
         if is_final {
             if let Some(held) = self.held.remove(&lease) {
-                held.task.leave_alone();
+                held.task.detach_task();
             }
             self.shared.stats.update().leases = self.held.len();
         } else if let Some(next) = held.queued.take() {

@@ -20,7 +20,10 @@ use super::halt::Halt;
 use super::reporter::Reporter;
 use super::stage::{Stage, StageHandle};
 use crate::agent::{Ack, Agent};
-use crate::bounds::{Deadline, LOGGED_DEADLINE, PART_LEAST, PART_MOST, STOP_DRAIN, STORE_DEADLINE};
+use crate::bounds::{
+    Deadline, LOGGED_DEADLINE, MAX_WORKER_PART_BYTES, MIN_WORKER_PART_BYTES, STOP_DRAIN,
+    STORE_DEADLINE,
+};
 use crate::core::Core;
 
 /// The state that all stages of one task share. Cheap to clone.
@@ -297,5 +300,5 @@ pub(crate) fn envelope(shared: &Core, key: Option<&ChainKey>) -> Result<Envelope
 
 /// Clamps a part size to the range that this worker supports.
 pub(crate) fn part_limit(asked: u64) -> u64 {
-    asked.clamp(PART_LEAST, PART_MOST)
+    asked.clamp(MIN_WORKER_PART_BYTES, MAX_WORKER_PART_BYTES)
 }

@@ -78,9 +78,9 @@ impl LayerCache {
         let layers = Arc::new(JobLayers::load(context).await?);
         cached.jobs.push_back((job, Arc::clone(&layers)));
         if cached.jobs.len() > CACHED_JOBS
-            && let Some((forgotten, _)) = cached.jobs.pop_front()
+            && let Some((evicted, _)) = cached.jobs.pop_front()
         {
-            cached.entries.retain(|(key, _)| key.job != forgotten);
+            cached.entries.retain(|(key, _)| key.job != evicted);
         }
         Ok(layers)
     }
@@ -121,9 +121,9 @@ impl LayerCache {
         cached.entries.push_back((key, Arc::clone(&entries)));
         let mut total: usize = cached.entries.iter().map(|(_, held)| count(held)).sum();
         while total > CACHED_ENTRIES
-            && let Some((_, forgotten)) = cached.entries.pop_front()
+            && let Some((_, evicted)) = cached.entries.pop_front()
         {
-            total -= count(&forgotten);
+            total -= count(&evicted);
         }
         Ok(entries)
     }
@@ -142,7 +142,7 @@ impl JobLayers {
     /// Loads the layers that a job with this specification reads.
     pub(super) async fn of_spec(store: CollectionStore, spec: &JobSpec) -> Result<Self, Fault> {
         let parent;
-        let (wanted, restore) = match spec {
+        let (expected_layers, restore) = match spec {
             JobSpec::Restore(spec) => (&spec.layers, Some(spec)),
             JobSpec::Verify(spec) | JobSpec::CheckFiles(spec) => (&spec.layers, None),
             JobSpec::Backup(spec) if spec.is_compaction() => {
@@ -163,8 +163,8 @@ impl JobLayers {
                 (&parent, None)
             }
         };
-        let mut layers = Vec::with_capacity(wanted.len());
-        for (path, digest) in wanted {
+        let mut layers = Vec::with_capacity(expected_layers.len());
+        for (path, digest) in expected_layers {
             layers.push(load_layer(&store, path, *digest).await?);
         }
         let is_compaction = matches!(spec, JobSpec::Backup(spec) if spec.is_compaction());
@@ -176,8 +176,8 @@ impl JobLayers {
                 let chain = Chain::assemble(layers.clone())?;
                 chain.check_contiguous()?;
                 let line = chain.layers().map(|layer| &layer.manifest.path);
-                if !line.eq(wanted.iter().map(|(path, _)| path)) {
-                    return Err(not_the_chain());
+                if !line.eq(expected_layers.iter().map(|(path, _)| path)) {
+                    return Err(chain_mismatch_error());
                 }
                 None
             }
@@ -193,9 +193,9 @@ impl JobLayers {
             }
         };
         if let Some(plan) = &plan
-            && plan.layers != *wanted
+            && plan.layers != *expected_layers
         {
-            return Err(not_the_chain());
+            return Err(chain_mismatch_error());
         }
         Ok(Self {
             store,
@@ -271,7 +271,7 @@ impl JobLayers {
     }
 }
 
-fn not_the_chain() -> Fault {
+fn chain_mismatch_error() -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
         "the layers of the restore do not make the chain that it was planned on",

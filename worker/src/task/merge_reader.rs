@@ -58,11 +58,11 @@ impl MergeRequest {
             .read("reading the file lists", MANIFEST_DEADLINE, listing)
             .await?;
         let of_span = entries.iter().map(|(path, entries)| {
-            let wanted = entries
+            let overlapping = entries
                 .iter()
                 .filter(|entry| entry.range.overlaps(&range))
                 .cloned();
-            (path.clone(), wanted.collect())
+            (path.clone(), overlapping.collect())
         });
         let request = Self {
             layers: of_span.collect(),

@@ -43,9 +43,9 @@ pub(super) async fn run(
         let mut progress = SpanProgress::default();
         // Send a part to the member in pieces, so that only one piece is in memory at a time.
         let (to, last) = loop {
-            let room = limit.saturating_sub(progress.written.0).min(LOAD_PIECE);
+            let piece_limit = limit.saturating_sub(progress.written.0).min(LOAD_PIECE);
             let piece = context
-                .read(&reading, SOURCE_SCAN_DEADLINE, reader.ask(room))
+                .read(&reading, SOURCE_SCAN_DEADLINE, reader.ask(piece_limit))
                 .await?;
             note(context, piece.read, ByteCount(piece.logical));
             progress.read += ByteCount(piece.read);

@@ -51,7 +51,7 @@ impl TaskHandle {
     }
 
     /// Detaches a task that has sent its final report, so that it exits by itself.
-    pub(crate) fn leave_alone(self) {
+    pub(crate) fn detach_task(self) {
         self.abort.disarm();
     }
 

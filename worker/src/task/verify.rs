@@ -209,7 +209,7 @@ async fn check(
         .peekable();
 
     let doing = format!("verifying objects of layer {path}");
-    let look = match depth {
+    let mode = match depth {
         Depth::Length => {
             let listing = layers.store.presence(&layer.manifest);
             CheckMode::Listed(context.read(&doing, MANIFEST_DEADLINE, listing).await?)
@@ -219,7 +219,7 @@ async fn check(
             CheckMode::Whole(context.stage(checker))
         }
     };
-    let (most, most_bytes) = look.group();
+    let (most, max_bytes) = mode.group();
     let reporter = context.reporter();
     let mut frontier = Frontier::of(span);
     loop {
@@ -228,7 +228,7 @@ async fn check(
         let mut findings = Findings::default();
         let mut bytes = 0;
         while let Some((_, listed)) =
-            rest.next_if(|_| (group.len() as u64) < most && bytes < most_bytes)
+            rest.next_if(|_| (group.len() as u64) < most && bytes < max_bytes)
         {
             match listed {
                 ListEntry::Object(entry) => {
@@ -238,7 +238,7 @@ async fn check(
                 ListEntry::Lost(what) => findings.add(&what),
             }
         }
-        let (read, rows, found) = match &look {
+        let (read, rows, found) = match &mode {
             CheckMode::Whole(checker) => {
                 let asking = checker.ask(group);
                 context.read(&doing, STORE_DEADLINE, asking).await?

@@ -148,7 +148,7 @@ fn without_a_leader_it_stops_by_itself() {
         let deaf = leader.welcomed().await;
         let again = grant(JobSpec::Backup(full()), LEASE, span(&relation, b""));
         deaf.grant(&again).await;
-        deaf.turn_deaf();
+        deaf.ignore_heartbeats();
         // Read slowly, so that the lease ends during the first part.
         let permits = async {
             loop {

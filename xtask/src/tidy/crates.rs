@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The allowed direct dependencies of each crate, outside tests. `*` allows everything, and nothing
 /// may depend on such a crate.
-const MAY: [(&str, &[&str]); 28] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 28] = [
     ("types", &[]),
     ("ledger", &["types"]),
     ("format", &["types"]),
@@ -88,7 +88,7 @@ const MAY: [(&str, &[&str]); 28] = [
 ];
 
 /// Dependencies that are forbidden even indirectly.
-const NEVER: [(&str, &[&str]); 8] = [
+const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 8] = [
     ("worker", &["ledger", "raft", "coordinator"]),
     // Workers get the data key from their lease, and never contact a key management service.
     ("worker", &["keys"]),
@@ -174,7 +174,7 @@ fn resolved_edges(tree: &Tree) -> Edges {
 }
 
 fn check_edges(edges: &Edges) -> Vec<Finding> {
-    let may: BTreeMap<_, _> = MAY.into_iter().collect();
+    let may: BTreeMap<_, _> = ALLOWED_DEPENDENCIES.into_iter().collect();
     let mut findings = Vec::new();
     for (from, targets) in edges {
         let Some(allowed) = may.get(from.as_str()) else {
@@ -196,7 +196,7 @@ fn check_edges(edges: &Edges) -> Vec<Finding> {
             }
         }
     }
-    for (from, targets) in NEVER {
+    for (from, targets) in FORBIDDEN_DEPENDENCIES {
         let reached = closure(edges, from);
         for target in targets.iter().filter(|target| reached.contains(**target)) {
             findings.push(Finding::file(

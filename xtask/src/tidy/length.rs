@@ -1,4 +1,4 @@
-//! Limits files to [`MOST_LINES`] lines, excluding tests.
+//! Limits files to [`MAX_FILE_LINES`] lines, excluding tests.
 //!
 //! Exceptions are listed in `xtask/long-files.txt`, which may only shrink. A listed file may not
 //! exceed its recorded length, and must be removed from the list once it is short enough.
@@ -8,7 +8,7 @@ use crate::Result;
 use crate::tree::{TextFile, Tree};
 use std::collections::BTreeMap;
 
-const MOST_LINES: usize = 600;
+const MAX_FILE_LINES: usize = 600;
 const LIST: &str = "xtask/long-files.txt";
 
 pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
@@ -45,13 +45,13 @@ fn check_files(files: &[TextFile], list: &str) -> Vec<Finding> {
                 &file.path,
                 format!("{lines} lines without tests; its exception in {LIST} is for {most}"),
             )),
-            Some(_) if lines <= MOST_LINES => findings.push(Finding::file(
+            Some(_) if lines <= MAX_FILE_LINES => findings.push(Finding::file(
                 &file.path,
                 format!("is short enough now: take it off {LIST}"),
             )),
-            None if lines > MOST_LINES => findings.push(Finding::file(
+            None if lines > MAX_FILE_LINES => findings.push(Finding::file(
                 &file.path,
-                format!("{lines} lines without tests, at most {MOST_LINES}: split it"),
+                format!("{lines} lines without tests, at most {MAX_FILE_LINES}: split it"),
             )),
             _ => {}
         }

@@ -14,9 +14,9 @@ use crate::output::Output;
 use crate::roles;
 
 /// How long the cluster may take to elect a leader.
-const COMES_UP_WITHIN: Duration = Duration::from_secs(30);
+const CLUSTER_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between polls of the cluster's status.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The source that is backed up.
 pub(super) const SOURCE: &str = "from";
 
@@ -190,7 +190,7 @@ impl BenchCluster {
         context: &Context,
         wanted: impl Fn(&v1::ClusterStatusResponse) -> bool,
     ) -> Result<(), Fault> {
-        let deadline = context.env.clock.monotonic() + COMES_UP_WITHIN;
+        let deadline = context.env.clock.monotonic() + CLUSTER_STARTUP_TIMEOUT;
         while !wanted(&self.api.cluster_status().await?) {
             if context.env.clock.monotonic() > deadline {
                 return Err(Fault::new(
@@ -198,7 +198,7 @@ impl BenchCluster {
                     "the bench's cluster did not come up",
                 ));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         }
         Ok(())
     }

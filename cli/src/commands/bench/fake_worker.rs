@@ -114,7 +114,7 @@ pub(super) async fn serve(
         version: "bench".to_owned(),
         ..v1::Hello::default()
     };
-    say(&up, Up::Hello(hello)).await;
+    send_to_leader(&up, Up::Hello(hello)).await;
     let queue = futures::stream::poll_fn(move |context| queue.poll_recv(context));
     let lost = |status| status_to_fault(&status, CallKind::Repeatable);
     let mut client = WorkerLinkClient::new(channel);
@@ -126,7 +126,7 @@ pub(super) async fn serve(
     };
     while let Some(message) = down.message().await.map_err(lost)? {
         if let Some(body) = message.body {
-            worker.hear(body).await?;
+            worker.handle_leader_message(body).await?;
         }
     }
     Err(Fault::new(
@@ -141,7 +141,7 @@ fn object_name(job: u64) -> String {
     format!("{job}-0-1-0.hfs")
 }
 
-async fn say(up: &mpsc::Sender<v1::WorkerMessage>, body: Up) {
+async fn send_to_leader(up: &mpsc::Sender<v1::WorkerMessage>, body: Up) {
     // A send fails only if the stream has ended, which the reader notices.
     let _ = up.send(v1::WorkerMessage { body: Some(body) }).await;
 }
@@ -155,13 +155,13 @@ async fn beat(up: mpsc::Sender<v1::WorkerMessage>, every: Duration) {
             sequence,
             ..v1::Heartbeat::default()
         };
-        say(&up, Up::Heartbeat(heartbeat)).await;
+        send_to_leader(&up, Up::Heartbeat(heartbeat)).await;
         tokio::time::sleep(every).await;
     }
 }
 
 impl FakeWorker {
-    async fn hear(&self, body: Down) -> Result<(), Fault> {
+    async fn handle_leader_message(&self, body: Down) -> Result<(), Fault> {
         match body {
             Down::Welcome(welcome) => {
                 let every = Duration::from_millis(welcome.heartbeat_ms);
@@ -177,7 +177,7 @@ impl FakeWorker {
                     fault: None,
                     advance_to: release.advance_to,
                 };
-                say(&self.up, Up::HoldDone(done)).await;
+                send_to_leader(&self.up, Up::HoldDone(done)).await;
             }
             // A fake worker's members do not exist, and it is never asked to check them.
             Down::HeartbeatAck(_) | Down::CheckOrder(_) | Down::StoreCheckOrder(_) => {}
@@ -200,7 +200,7 @@ impl FakeWorker {
             sequence,
             body: Some(body),
         };
-        say(&self.up, Up::Report(report)).await;
+        send_to_leader(&self.up, Up::Report(report)).await;
     }
 
     async fn granted(&self, grant: v1::TaskGrant) -> Result<(), Fault> {

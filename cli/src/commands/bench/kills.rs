@@ -27,7 +27,7 @@ const MIDDLE: f64 = 0.2;
 /// The fraction of a job beyond which it is too late for a kill.
 const TOO_LATE: f64 = 0.8;
 /// The interval between polls of a job's progress.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The maximum number of attempts, in case a job finishes too quickly.
 const ATTEMPTS: u32 = 10;
 /// The longest acceptable stall of a job after its leader is killed, in seconds.
@@ -107,13 +107,13 @@ pub(super) async fn run(
 impl KillsBench<'_> {
     async fn measure(&mut self) -> Result<KillsView, Fault> {
         let mut idle = Histogram::<u64>::new(3).map_err(|error| broken("count", &error))?;
-        let (mut leader_redone, mut most_redone, mut all_redone) = (0, 0, 0);
+        let (mut leader_redone, mut max_redone, mut all_redone) = (0, 0, 0);
         for round in 0..self.plan.rounds {
             let (gap, redone) = self.kill_leader().await?;
             idle += u64::try_from(gap.as_millis()).unwrap_or(u64::MAX);
             leader_redone += redone;
             let redone = self.kill_worker(round as usize % WORKERS.len()).await?;
-            most_redone = most_redone.max(redone);
+            max_redone = max_redone.max(redone);
             all_redone += redone;
             self.context.output.note(format!(
                 "round {}: idle for {:.2} s without its leader; {} redone without a worker",
@@ -132,9 +132,9 @@ impl KillsBench<'_> {
             leader_killed_idle_against_limit: seconds(1.0) / GAP_LIMIT,
             leader_killed_redone_bytes: leader_redone,
             streams_of_a_worker: SLOTS,
-            worker_killed_redone_max_bytes: most_redone,
+            worker_killed_redone_max_bytes: max_redone,
             worker_killed_redone_mean_bytes: all_redone / u64::from(self.plan.rounds),
-            worker_killed_redone_against_parts: most_redone as f64
+            worker_killed_redone_against_parts: max_redone as f64
                 / (u64::from(SLOTS) * part) as f64,
         })
     }
@@ -200,7 +200,7 @@ impl KillsBench<'_> {
             if now.fraction_completed >= MIDDLE || now.error.is_some() {
                 return Ok(now);
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(PROGRESS_POLL_INTERVAL).await;
         }
     }
 }

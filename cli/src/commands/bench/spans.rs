@@ -24,7 +24,7 @@ use crate::exit::Exit;
 /// The number of members in the source. Each has its own planning task.
 const MEMBERS: u32 = 4;
 /// The interval between samples of the snapshot's size.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const SNAPSHOT_SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// A memory-backed directory on Linux.
 const IN_MEMORY: &str = "/dev/shm";
 /// The maximum acceptable memory of a coordinator.
@@ -113,10 +113,10 @@ async fn measure(
     let job = cluster
         .backup(&format!("file://{}", fakes.collection.display()))
         .await?;
-    let trouble = futures::future::select_all(workers);
+    let worker_exit = futures::future::select_all(workers);
     tokio::select! {
         biased;
-        (ended, ..) = trouble => {
+        (ended, ..) = worker_exit => {
             return Err(match ended {
                 Ok(Err(fault)) => fault,
                 _ => Fault::new(ErrorCode::Internal, "a fake worker ended"),
@@ -155,7 +155,7 @@ async fn measure(
 async fn watch_snapshot(directory: PathBuf, largest: Rc<Cell<u64>>) {
     loop {
         largest.set(largest.get().max(snapshot_length(&directory)));
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(SNAPSHOT_SAMPLE_INTERVAL).await;
     }
 }
 

@@ -5,7 +5,7 @@ use holdfast_ledger::{Action, FormerHold, Outcome};
 use holdfast_proto::{CheckWhat, HoldOrder};
 use holdfast_types::{Digest, ErrorCode, Fault, MemberRecord};
 
-use super::{MemberHold, have_done};
+use super::{MemberHold, execute_hold_order};
 use crate::actors::effect_runner::EffectError;
 use crate::asking::ask_member;
 use crate::core::Core;
@@ -91,5 +91,5 @@ async fn end(core: &Core, term: &LeaderTerm, former: &FormerHold) -> Result<(), 
         },
         advance_to: None,
     };
-    have_done(core, term, &order).await
+    execute_hold_order(core, term, &order).await
 }

@@ -13,7 +13,7 @@ use crate::leader_term::LeaderTerm;
 use crate::member_checks::look_at_all;
 
 /// The timeout for the members' responses. The requester is waiting.
-const PATIENCE: Duration = Duration::from_secs(10);
+const FREE_NAME_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number of suffixes that are tried, which limits the restores of one table as of the same
 /// minute.
@@ -41,7 +41,7 @@ pub(super) async fn free_names(
     let endings = (0..=ENDINGS).map(|number| ending(spec.as_of, utc_offset, number));
     let endings: Vec<String> = endings.collect();
     let asking = taken_endings(core, &present.term, spec, newest, exclude, &endings);
-    let taken = match tokio::time::timeout(PATIENCE, Box::pin(asking)).await {
+    let taken = match tokio::time::timeout(FREE_NAME_CHECK_TIMEOUT, Box::pin(asking)).await {
         Ok(Ok(taken)) => taken,
         // The job will fail with the same error.
         Ok(Err(fault)) if !fault.is_retryable() => return None,

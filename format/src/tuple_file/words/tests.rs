@@ -140,7 +140,7 @@ fn a_list_does_for_the_next_text_while_that_has_its_words() {
     let old = ["water ", "people ", "first ", "number "];
     let new = ["air ", "nobody ", "last ", "letter "];
     let mut column = Column::default();
-    for (words, rows, listed, may_do) in [
+    for (words, rows, listed, is_worth_trying) in [
         (&old, 400, "water", true),
         (&old, 300, "water", true),
         // The reused list covers more than this text.
@@ -153,7 +153,11 @@ fn a_list_does_for_the_next_text_while_that_has_its_words() {
         assert_eq!(read_back(&stored, data.len()), Ok(data), "{rows} {listed}");
         let entries = String::from_utf8(column.1.entries.bytes.clone()).expect("text");
         assert!(entries.contains(listed), "{entries}");
-        assert_eq!(column.1.may_do(usize::MAX), may_do, "{rows} {listed}");
+        assert_eq!(
+            column.1.is_worth_trying(usize::MAX),
+            is_worth_trying,
+            "{rows} {listed}"
+        );
     }
 }
 

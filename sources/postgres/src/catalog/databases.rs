@@ -6,7 +6,7 @@ use crate::layout::Oid;
 use crate::session::Session;
 
 /// The maximum number of databases that an error lists.
-const MOST_NAMES: usize = 10;
+const MAX_DATABASES_IN_HINT: usize = 10;
 
 /// A database, as listed in `pg_database`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Database {
         let ordinary = present.iter().filter(|database| database.is_ordinary());
         let names: Vec<&str> = ordinary
             .map(|database| database.name.as_str())
-            .take(MOST_NAMES)
+            .take(MAX_DATABASES_IN_HINT)
             .collect();
         Fault::new(ErrorCode::NotFound, format!("there is no database {name}"))
             .hint(format!("the server has {}", names.join(", ")))

@@ -38,7 +38,7 @@ pub(super) struct Types {
 
 /// The maximum nesting depth of types. Deeper ones are copied as text. PostgreSQL does not allow
 /// cycles among types.
-const DEEPEST: usize = 64;
+const MAX_TYPE_DEPTH: usize = 64;
 
 /// Lists only the types that columns use. Every table has its own composite and array type, and
 /// expanding those would dominate the cost.
@@ -91,34 +91,34 @@ impl Types {
     /// Returns the value format of a column's type.
     pub(super) fn form(&self, oid: Oid) -> ValueFormat {
         let own = self.nodes.get(&oid.0).is_some_and(|node| node.sends);
-        match (own, self.is_portable(oid.0, DEEPEST)) {
+        match (own, self.is_portable(oid.0, MAX_TYPE_DEPTH)) {
             (_, true) => ValueFormat::Binary,
-            (false, false) if !self.names_role(oid.0, DEEPEST) => ValueFormat::Text,
+            (false, false) if !self.names_role(oid.0, MAX_TYPE_DEPTH) => ValueFormat::Text,
             (_, false) => ValueFormat::CopyOnly,
         }
     }
 
     /// Whether the text format of the type, or of any component, contains role names.
-    fn names_role(&self, oid: u32, deepest: usize) -> bool {
+    fn names_role(&self, oid: u32, depth_left: usize) -> bool {
         self.nodes.get(&oid).is_some_and(|node| {
             node.names_role
-                || deepest > 0
-                    && (node.parts.iter()).any(|part| self.names_role(*part, deepest - 1))
+                || depth_left > 0
+                    && (node.parts.iter()).any(|part| self.names_role(*part, depth_left - 1))
         })
     }
 
     /// Whether the type and all its components have a binary format that is not the OID of a
     /// catalog row.
-    fn is_portable(&self, oid: u32, deepest: usize) -> bool {
+    fn is_portable(&self, oid: u32, depth_left: usize) -> bool {
         let Some(node) = self.nodes.get(&oid) else {
             return false;
         };
-        deepest > 0
+        depth_left > 0
             && node.sends
             && !node.names_object
             && node
                 .parts
                 .iter()
-                .all(|part| self.is_portable(*part, deepest - 1))
+                .all(|part| self.is_portable(*part, depth_left - 1))
     }
 }

@@ -87,10 +87,12 @@ impl Translator {
 
     fn begin(&mut self, commit: Lsn, time: i64, xid: u32) -> Result<Option<Event>, Fault> {
         if self.open.is_some() {
-            return Err(disorder("a transaction begins inside another one"));
+            return Err(out_of_order_error(
+                "a transaction begins inside another one",
+            ));
         }
         if self.last_commit.is_some_and(|last| last >= commit) {
-            return Err(disorder("commit records are not in order"));
+            return Err(out_of_order_error("commit records are not in order"));
         }
         let micros = u64::try_from(time.saturating_add(POSTGRES_EPOCH)).unwrap_or_default();
         let transaction = Transaction {
@@ -113,7 +115,7 @@ impl Translator {
                 self.last_commit = Some(commit);
                 Ok(open.is_wanted.then_some(Event::Commit(open.transaction)))
             }
-            _ => Err(disorder("a transaction ends that did not begin")),
+            _ => Err(out_of_order_error("a transaction ends that did not begin")),
         }
     }
 
@@ -142,7 +144,7 @@ impl Translator {
         let open = self
             .open
             .as_mut()
-            .ok_or_else(|| disorder("a change is in no transaction"))?;
+            .ok_or_else(|| out_of_order_error("a change is in no transaction"))?;
         let position = ChangePosition {
             commit: open.transaction.commit,
             ordinal: open.next,
@@ -159,7 +161,7 @@ impl Translator {
     ) -> Result<Option<Event>, Fault> {
         let (position, _, is_wanted) = self.advance()?;
         let layout = match self.shapes.get(&relation) {
-            None => return Err(disorder("a change comes before its relation")),
+            None => return Err(out_of_order_error("a change comes before its relation")),
             Some(LayoutMatch::Reshaped | LayoutMatch::Unplanned) => return Ok(None),
             Some(LayoutMatch::Planned(layout)) => layout,
         };
@@ -173,7 +175,7 @@ impl Translator {
             .map_err(named)?;
         let (key, old_key, new) = match new {
             None => (
-                old_key.ok_or_else(|| disorder("a deletion has no key"))?,
+                old_key.ok_or_else(|| out_of_order_error("a deletion has no key"))?,
                 None,
                 None,
             ),
@@ -239,7 +241,7 @@ fn fits(layout: &Layout, relation: &Relation) -> bool {
 /// that it is reread.
 fn tuple(layout: &Layout, cells: &[Cell], old: Option<&OldRow>) -> Result<Tuple, Fault> {
     if cells.len() != layout.columns.len() {
-        return Err(disorder("a row has another number of columns"));
+        return Err(out_of_order_error("a row has another number of columns"));
     }
     let fields = layout
         .columns
@@ -264,7 +266,7 @@ fn tuple(layout: &Layout, cells: &[Cell], old: Option<&OldRow>) -> Result<Tuple,
     Tuple::build(fields.collect::<Vec<_>>().into_iter())
 }
 
-fn disorder(why: &str) -> Fault {
+fn out_of_order_error(why: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
         format!("the change stream is out of order: {why}"),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// The maximum nesting depth of types to follow. PostgreSQL does not allow a type to contain
 /// itself.
-const MOST_DEPTH: u32 = 32;
+const MAX_NESTING_DEPTH: u32 = 32;
 
 /// A type's kind and component types, from PostgreSQL's catalog.
 #[derive(Debug, Clone)]
@@ -295,7 +295,7 @@ async fn made_of(
 }
 
 fn shape(oid: u32, types: &BTreeMap<u32, TypeStructure>, depth: u32) -> ValueShape {
-    let Some(made) = types.get(&oid).filter(|_| depth < MOST_DEPTH) else {
+    let Some(made) = types.get(&oid).filter(|_| depth < MAX_NESTING_DEPTH) else {
         return ValueShape::Plain;
     };
     let mut parts = made.of.iter().map(|oid| shape(*oid, types, depth + 1));

@@ -89,9 +89,9 @@ impl ChangedKeys {
         let Some(block) = self.block_of(relation, key) else {
             return Ok(false);
         };
-        let wanted = (relation, key);
+        let target = (relation, key);
         let find = |keys: &[(Oid, Key)]| {
-            keys.binary_search_by(|(relation, key)| (*relation, key).cmp(&wanted))
+            keys.binary_search_by(|(relation, key)| (*relation, key).cmp(&target))
                 .is_ok()
         };
         if let Some((_, keys)) = self.cache.iter().find(|(number, _)| *number == block) {
@@ -133,10 +133,10 @@ impl ChangedKeys {
         if !self.places(relation, key).into_iter().all(is_marked) {
             return None;
         }
-        let wanted = (relation, key);
+        let target = (relation, key);
         let after = self
             .index
-            .partition_point(|(relation, key, _)| (*relation, key) <= wanted);
+            .partition_point(|(relation, key, _)| (*relation, key) <= target);
         after.checked_sub(1)
     }
 

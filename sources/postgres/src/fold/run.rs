@@ -162,18 +162,18 @@ impl RunReader {
             self.used = 0;
             self.buffer.shrink_to(READ_BUFFER);
             let start = self.buffer.len();
-            let wanted = (length - start).max(READ_BUFFER.saturating_sub(start));
-            let wanted = usize::try_from(left).unwrap_or(usize::MAX).min(wanted);
-            if start + wanted < length {
+            let read_length = (length - start).max(READ_BUFFER.saturating_sub(start));
+            let read_length = usize::try_from(left).unwrap_or(usize::MAX).min(read_length);
+            if start + read_length < length {
                 return Err(changed(&self.run.path));
             }
-            self.buffer.resize(start + wanted, 0);
+            self.buffer.resize(start + read_length, 0);
             let piece = self.buffer.get_mut(start..).unwrap_or_default();
             self.run
                 .file
                 .read_exact_at(self.offset, piece)
                 .map_err(|error| disk_fault(&self.run.path, &error))?;
-            self.offset += wanted as u64;
+            self.offset += read_length as u64;
         }
         Ok(self
             .buffer

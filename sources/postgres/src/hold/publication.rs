@@ -11,10 +11,10 @@ use crate::session::{Session, name_holders};
 const RELATIONS_PER_STATEMENT: usize = 200;
 
 /// The maximum number of relations for which an unreadable page is recorded.
-const MOST_BAD_PAGES: usize = 1000;
+const MAX_RECORDED_BAD_PAGES: usize = 1000;
 
 /// The maximum number of attempts to remove a relation that keeps being renamed.
-const RENAMES: usize = 5;
+const MAX_UNPUBLISH_ATTEMPTS: usize = 5;
 
 /// The state of a relation in a publication.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,19 +104,19 @@ pub async fn publish(
         }
     }
     let present = published(session, publication).await?;
-    let wanted: BTreeSet<Oid> = layouts
+    let to_publish: BTreeSet<Oid> = layouts
         .iter()
         .filter(|layout| layout.is_published())
         .map(|layout| layout.oid)
         .collect();
     let (kept, superfluous): (Vec<_>, Vec<_>) = present
         .iter()
-        .partition(|state| wanted.contains(&state.oid) && !state.narrowed);
+        .partition(|state| to_publish.contains(&state.oid) && !state.narrowed);
     let have: BTreeSet<Oid> = kept.iter().map(|state| state.oid).collect();
     drop_tables(session, &name, &superfluous, &kept).await?;
     let missing: Vec<PublishedTable> = layouts
         .iter()
-        .filter(|layout| wanted.contains(&layout.oid) && !have.contains(&layout.oid))
+        .filter(|layout| to_publish.contains(&layout.oid) && !have.contains(&layout.oid))
         .map(|layout| PublishedTable::new(layout.oid, &layout.schema, &layout.name))
         .collect();
     alter(session, &name, "ADD TABLE ", &missing).await
@@ -179,7 +179,7 @@ pub(crate) async fn unpublish(
     publication: &str,
     relation: Oid,
 ) -> Result<(), Fault> {
-    for _ in 0..RENAMES {
+    for _ in 0..MAX_UNPUBLISH_ATTEMPTS {
         let present = published(session, publication).await?;
         let (dropped, kept): (Vec<_>, Vec<_>) =
             present.iter().partition(|state| state.oid == relation);
@@ -212,7 +212,7 @@ pub(crate) async fn note_bad_page(session: &Session, publication: &str, relation
     let noting = async {
         let mut pages = bad_pages(session, publication).await?;
         pages.insert(relation, page);
-        let pages = pages.iter().take(MOST_BAD_PAGES);
+        let pages = pages.iter().take(MAX_RECORDED_BAD_PAGES);
         let pages: Vec<String> = pages.map(|(oid, page)| format!("{oid}:{page}")).collect();
         comment(session, publication, &literal(&pages.join(" "))).await
     };

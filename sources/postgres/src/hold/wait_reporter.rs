@@ -9,10 +9,10 @@ use std::time::Duration;
 use super::{Blocker, HoldWait};
 
 /// The wait after which a transaction is noted. Short waits are normal on a busy server.
-const LONG: Duration = Duration::from_secs(10);
+const LONG_WAIT_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// The maximum number of transactions listed at once.
-const NAMED: usize = 4;
+const MAX_NAMED_BLOCKERS: usize = 4;
 
 /// Shows the current blockers, and adds a note for each long wait. It notes each only once, because
 /// waits are polled several times a second and can last an hour.
@@ -47,10 +47,10 @@ impl WaitReporter {
             return;
         }
         self.steps.begin(format!("waiting for {what}"), 0, 0);
-        for blocker in blockers.iter().take(NAMED) {
+        for blocker in blockers.iter().take(MAX_NAMED_BLOCKERS) {
             self.steps.started(&blocker.to_string());
         }
-        for blocker in self.long(blockers).take(NAMED) {
+        for blocker in self.long(blockers).take(MAX_NAMED_BLOCKERS) {
             self.notes.add(format!("had to wait for {what}: {blocker}"));
         }
     }
@@ -63,7 +63,7 @@ impl WaitReporter {
         let mut long = Vec::new();
         for blocker in blockers {
             let (since, mut is_noted) = waited.remove(&blocker.xid).unwrap_or((now, false));
-            if !is_noted && now.saturating_sub(since) >= LONG {
+            if !is_noted && now.saturating_sub(since) >= LONG_WAIT_THRESHOLD {
                 is_noted = true;
                 long.push(blocker);
             }

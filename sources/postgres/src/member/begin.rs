@@ -33,20 +33,20 @@ pub(super) async fn begin(
     backup: &LoggedBackup,
 ) -> Result<Vec<LoggedRelation>, Fault> {
     let session = Session::connect(&member.env, &member.dsn, Purpose::Control).await?;
-    throttle::leave_room(&session).await?;
+    throttle::check_spare_connections(&session).await?;
     let parents = parents(backup)?;
     let backup = &backup_of_chain(backup, &parents);
     let present = databases(&session).await?;
     let chosen = choose(&present, backup, &parents)?;
     if backup.target == Target::Source {
-        tell_half_dropped(&session, backup).await?;
+        note_half_dropped(&session, backup).await?;
     }
     if chosen.is_empty() {
         return Ok(Vec::new());
     }
     let tool = member.tried_dump_tool(session.info().major());
     let continued = parents.keys().copied().collect();
-    let report = look_into(member, &session, backup, &chosen, continued);
+    let report = run_preflight(member, &session, backup, &chosen, continued);
     let (report, tool) = join(report, tool).await;
     let report = report?;
     tool?;
@@ -63,7 +63,7 @@ pub(super) async fn begin(
     let named = closed.iter().filter(|_| backup.partial);
     let mut relations: Vec<_> = named.map(partial::database).collect();
     if parents.is_empty() {
-        left_out::tell_unused(member, backup, &present, &chosen).await?;
+        left_out::note_unused_exclusions(member, backup, &present, &chosen).await?;
     }
     // Only a full backup can use snapshot mode. For an incremental, the hold decides whether the
     // chain continues.
@@ -83,19 +83,19 @@ pub(super) async fn begin(
     member.unplaced.add(backup.hold);
     for database in &chosen {
         let started = match parents.get(&database.oid) {
-            Some(parent) => go_on(member, backup, database, parent, &identity).await,
+            Some(parent) => continue_chain(member, backup, database, parent, &identity).await,
             None => start(member, backup, database, &identity, &report).await,
         };
         match started {
             Ok(started) => relations.extend(started),
-            Err(fault) if left_out::is_of_one_database(&fault) => {
+            Err(fault) if left_out::affects_only_one_database(&fault) => {
                 failures.push((database.name.as_str(), fault));
             }
             Err(fault) => return Err(fault.context(&database.name)),
         }
         backup.steps.clear();
     }
-    left_out::go_on_without(backup, failures, !relations.is_empty())?;
+    left_out::skip_failed_databases(backup, failures, !relations.is_empty())?;
     Ok(relations)
 }
 
@@ -112,7 +112,7 @@ fn backup_of_chain(
 }
 
 /// Notes the remains of an interrupted `DROP DATABASE`. They are unusable but still take up space.
-async fn tell_half_dropped(session: &Session, backup: &LoggedBackup) -> Result<(), Fault> {
+async fn note_half_dropped(session: &Session, backup: &LoggedBackup) -> Result<(), Fault> {
     for name in half_dropped(session).await? {
         backup.notes.add(format!(
             "database {} is not in the backup: dropping it was interrupted, and nobody can enter it any more; to end that: DROP DATABASE {};",
@@ -147,7 +147,7 @@ fn choose(
     let exclude = backup.job_options.exclude.read()?;
     let present_ones = present.iter();
     let kept = present_ones.filter(|database| !exclude.has_database(&database.name));
-    let wanted: BTreeSet<&str> = match &backup.target {
+    let requested: BTreeSet<&str> = match &backup.target {
         Target::Source => {
             return Ok(kept.filter(|it| it.is_ordinary()).cloned().collect());
         }
@@ -159,7 +159,7 @@ fn choose(
         .values()
         .map(|parent| parent.facts.name.as_str())
         .collect();
-    for name in &wanted {
+    for name in &requested {
         if !backup.partial
             && !known.contains(name)
             && !present.iter().any(|database| database.name == *name)
@@ -167,13 +167,13 @@ fn choose(
             return Err(Database::missing(name, present));
         }
     }
-    let chosen = kept.filter(|database| wanted.contains(database.name.as_str()));
+    let chosen = kept.filter(|database| requested.contains(database.name.as_str()));
     Ok(chosen.cloned().collect())
 }
 
 /// Checks whether the member can be backed up, and in which mode. Privileges may have been revoked
 /// since the previous layer.
-async fn look_into(
+async fn run_preflight(
     member: &PostgresMember,
     session: &Session,
     backup: &LoggedBackup,
@@ -343,7 +343,7 @@ fn same_server(parent: &DatabaseCatalog, now: &SystemIdentity) -> Result<(), Fau
 }
 
 /// Continues a chain. Its hold must still exist.
-async fn go_on(
+async fn continue_chain(
     member: &PostgresMember,
     backup: &LoggedBackup,
     database: &Database,

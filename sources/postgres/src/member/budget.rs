@@ -22,7 +22,7 @@ pub const DEFAULT_BUDGET: u64 = 64 << 30;
 
 /// The fraction of the server's limit that is used as the budget. The server only checks its limit
 /// at checkpoints.
-const OF_THE_SERVERS: (u64, u64) = (9, 10);
+const SERVER_LIMIT_FRACTION: (u64, u64) = (9, 10);
 
 /// The percentage of the budget at which the first warning is issued. Another follows every
 /// `WARN_STEP` points.
@@ -30,10 +30,10 @@ const WARN_AT: u64 = 80;
 const WARN_STEP: u64 = 5;
 
 /// The minimum interval between two checks while parts are read.
-const GOOD_FOR: Duration = Duration::from_secs(10);
+const SLOT_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The maximum number of slots whose last check is remembered.
-const REMEMBERED: usize = 1024;
+const MAX_TRACKED_SLOTS: usize = 1024;
 
 /// The last check of a slot.
 #[derive(Debug, Clone, Copy, Default)]
@@ -52,23 +52,23 @@ impl SlotChecks {
         let looks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         looks
             .get(slot)
-            .is_some_and(|look| now.saturating_sub(look.at) < GOOD_FOR)
+            .is_some_and(|last_check| now.saturating_sub(last_check.at) < SLOT_CHECK_INTERVAL)
     }
 
     /// Records a check. Returns `true` if the usage has reached a new warning step.
     fn note(&self, slot: &str, now: Duration, percent: u64) -> bool {
         let mut looks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if looks.len() >= REMEMBERED {
+        if looks.len() >= MAX_TRACKED_SLOTS {
             looks.clear();
         }
-        let look = looks.entry(slot.to_owned()).or_default();
-        look.at = now;
+        let last_check = looks.entry(slot.to_owned()).or_default();
+        last_check.at = now;
         let step = match percent {
             WARN_AT.. => 1 + (percent - WARN_AT) / WARN_STEP,
             _ => 0,
         };
-        let is_news = step > look.warned;
-        look.warned = step;
+        let is_news = step > last_check.warned;
+        last_check.warned = step;
         is_news
     }
 }
@@ -156,7 +156,7 @@ pub(super) async fn budget(member: &PostgresMember, session: &Session) -> Result
         .await?;
     let mebibytes: i64 = row.get(0);
     Ok(match u64::try_from(mebibytes) {
-        Ok(mebibytes) => (mebibytes << 20) / OF_THE_SERVERS.1 * OF_THE_SERVERS.0,
+        Ok(mebibytes) => (mebibytes << 20) / SERVER_LIMIT_FRACTION.1 * SERVER_LIMIT_FRACTION.0,
         Err(_) => DEFAULT_BUDGET,
     })
 }

@@ -15,7 +15,7 @@ const FINE_NAMED: usize = 1000;
 /// See [`holdfast_source::LoggedSource::check`].
 pub(super) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault> {
     let request = Request {
-        connections: throttle::most_sessions(&member.limits),
+        connections: throttle::max_member_sessions(&member.limits),
         ..Request::default()
     };
     let report = preflight::check(&member.env, &member.dsn, &request).await?;

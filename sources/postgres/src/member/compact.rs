@@ -115,7 +115,7 @@ fn lineages(layers: &[LayerCatalog]) -> Result<BTreeMap<Oid, MergedRelation>, Fa
         let lineage = Lineage::of(layers, &entry.layout, |_, entry| entry.truncated)?;
         let oldest = lineage.changes.first().and_then(|place| layers.get(*place));
         let oldest = oldest.and_then(|layer| layer.relation(entry.layout.oid));
-        let goes_on = match lineage.base {
+        let is_continued = match lineage.base {
             Base::Before => true,
             // The relation was truncated. It continues if the truncating layer continues an earlier
             // one.
@@ -125,7 +125,7 @@ fn lineages(layers: &[LayerCatalog]) -> Result<BTreeMap<Oid, MergedRelation>, Fa
         let relation = MergedRelation {
             layout: Arc::new(entry.layout.clone()),
             lineage,
-            is_rebuilt: !goes_on,
+            is_rebuilt: !is_continued,
         };
         made.insert(entry.layout.oid, relation);
     }
@@ -162,22 +162,22 @@ impl LayerMerge<'_> {
         };
         let mut fold = self.env.blocking(new).await?;
         for (place, layer) in self.layers.iter().enumerate() {
-            let wanted = self.lineages.iter();
-            let wanted = wanted.filter(|(_, made)| made.lineage.changes.contains(&place));
-            let wanted: BTreeMap<Oid, Arc<Layout>> = wanted
+            let layouts = self.lineages.iter();
+            let layouts = layouts.filter(|(_, made)| made.lineage.changes.contains(&place));
+            let layouts: BTreeMap<Oid, Arc<Layout>> = layouts
                 .map(|(oid, made)| (*oid, Arc::clone(&made.layout)))
                 .collect();
-            let wanted = Arc::new(wanted);
-            if wanted.is_empty() || layer.catalog.rows.is_empty() {
+            let layouts = Arc::new(layouts);
+            if layouts.is_empty() || layer.catalog.rows.is_empty() {
                 continue;
             }
             let names = &layer.catalog.rows;
             let mut batches = self.layer_reader.rows(layer.layer, names, KeyRange::all());
             while let Some(batch) = batches.try_next().await? {
-                let wanted = Arc::clone(&wanted);
+                let layouts = Arc::clone(&layouts);
                 let work = move || {
                     for row in &batch {
-                        if let Some(layout) = wanted.get(&relation_of(row)?) {
+                        if let Some(layout) = layouts.get(&relation_of(row)?) {
                             fold.put(read_final_row(row, layout)?)?;
                         }
                     }

@@ -14,18 +14,18 @@ use crate::pages;
 use crate::preflight::RelationReport;
 
 /// The maximum number of parts per span, which is about 1 GiB of heap.
-const MOST_PARTS: usize = 16;
+const MAX_PARTS_PER_SPAN: usize = 16;
 
 /// The minimum number of parts per span. Each span costs a lease and a session.
-const LEAST_PARTS: usize = 2;
+const MIN_PARTS_PER_SPAN: usize = 2;
 
 /// The target number of spans for a small database, so that no stream idles for long while the last
 /// ones are read.
-const LEAST_SPANS: usize = 16;
+const MIN_SPANS_PER_DATABASE: usize = 16;
 
 /// The maximum total heap size of the published relations that are copied in full at the end, in
 /// bytes. It keeps the final snapshot short.
-const SMALL_TOGETHER: u64 = 512 << 20;
+const MAX_SMALL_RELATIONS_BYTES: u64 = 512 << 20;
 
 /// The properties of a relation that determine how it is read.
 #[derive(Debug, Clone)]
@@ -65,7 +65,9 @@ pub(super) fn with_spans(relations: &[RelationSize], small_relation: u64) -> BTr
     let mut together = 0;
     let is_small = |relation: &&RelationSize| {
         together += relation.heap_bytes;
-        relation.total_bytes <= small_relation && together <= SMALL_TOGETHER && small_relation > 0
+        relation.total_bytes <= small_relation
+            && together <= MAX_SMALL_RELATIONS_BYTES
+            && small_relation > 0
     };
     let small = published.iter().copied().take_while(is_small).count();
     let cut = published.into_iter().skip(small);
@@ -80,11 +82,11 @@ pub(super) fn keep_largest(cuts: &mut Vec<(&RelationSize, LoggedRelation)>, take
     let mut largest: Vec<(u64, Oid, usize)> = sizes.collect();
     largest.sort_unstable();
     let mut planned = taken;
-    let has_room = |(.., bytes): &&(u64, Oid, usize)| {
+    let fits = |(.., bytes): &&(u64, Oid, usize)| {
         planned += bytes;
         planned <= PLANNED_BYTES
     };
-    let kept = largest.iter().rev().take_while(has_room);
+    let kept = largest.iter().rev().take_while(fits);
     let kept: BTreeSet<Oid> = kept.map(|(_, oid, _)| *oid).collect();
     cuts.retain(|(size, _)| kept.contains(&size.layout.oid));
 }
@@ -92,7 +94,7 @@ pub(super) fn keep_largest(cuts: &mut Vec<(&RelationSize, LoggedRelation)>, take
 /// Returns the number of parts per span, for relations with this total size.
 pub(super) fn parts_per_span(bytes: u64) -> usize {
     let parts = usize::try_from(bytes / pages::PART_BYTES).unwrap_or(usize::MAX);
-    (parts / LEAST_SPANS).clamp(LEAST_PARTS, MOST_PARTS)
+    (parts / MIN_SPANS_PER_DATABASE).clamp(MIN_PARTS_PER_SPAN, MAX_PARTS_PER_SPAN)
 }
 
 /// Splits a keyed relation into spans of `per_span` parts.

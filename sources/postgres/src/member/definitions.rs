@@ -92,7 +92,7 @@ fn is_part_of(entry: &Entry, relation: &Entry) -> bool {
         Kind::Index => is_here,
         Kind::Constraint | Kind::ForeignKey => is_here && is_named_by_it(),
         Kind::Other => {
-            let told = [
+            let part_labels = [
                 "DEFAULT",
                 "TRIGGER",
                 "POLICY",
@@ -100,7 +100,7 @@ fn is_part_of(entry: &Entry, relation: &Entry) -> bool {
                 "RULE",
                 "TABLE ATTACH",
             ];
-            is_here && told.contains(&entry.label.as_str()) && is_named_by_it()
+            is_here && part_labels.contains(&entry.label.as_str()) && is_named_by_it()
         }
         _ => false,
     }

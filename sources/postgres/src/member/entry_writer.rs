@@ -15,7 +15,7 @@ const BLOCK: usize = 1 << 20;
 
 /// The maximum size of one row's versions, in bytes. They are reversed in memory to put the newest
 /// first.
-const MOST_VERSIONS: usize = 256 << 20;
+const MAX_ROW_VERSIONS_BYTES: usize = 256 << 20;
 
 /// Whether entries are final rows or versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,10 +108,10 @@ impl EntryWriter {
                     EntryForm::Version => version_row(entry)?,
                 };
                 bytes += row.logical_len();
-                if bytes - before > MOST_VERSIONS && batch.len() > start {
+                if bytes - before > MAX_ROW_VERSIONS_BYTES && batch.len() > start {
                     return Err(Fault::new(
                         ErrorCode::Unsupported,
-                        format!("one row's versions take more than {MOST_VERSIONS} bytes"),
+                        format!("one row's versions take more than {MAX_ROW_VERSIONS_BYTES} bytes"),
                     )
                     .hint("back up with history more often"));
                 }

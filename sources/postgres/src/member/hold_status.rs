@@ -24,7 +24,7 @@ pub(super) async fn look_after(
             return Err(lost(&names.slot, &state));
         }
         budget::check(member, &session, hold, &names, None).await?;
-        if let Err(fault) = let_update(member, &database.name, &names).await {
+        if let Err(fault) = unpublish_keyless_tables(member, &database.name, &names).await {
             tracing::warn!(database = %database.name, %fault, "a publication is not looked after");
         }
         statuses.push(status_of(member, &session, names.slot, state).await?);
@@ -57,7 +57,7 @@ pub(super) async fn all(
 
 /// Unpublishes tables that have lost their primary key, because publishing blocks their updates.
 /// The next layer copies them in full.
-async fn let_update(
+async fn unpublish_keyless_tables(
     member: &PostgresMember,
     database: &str,
     names: &HoldNames,

@@ -9,10 +9,10 @@ use super::catalog::end_after;
 use super::{PostgresMember, any_database};
 use crate::catalog::{Database, databases};
 use crate::hold;
-use crate::session::{Session, is_lasting};
+use crate::session::{Session, is_permanent_read_error};
 
 /// The number of databases that are processed concurrently.
-const AT_ONCE: usize = 3;
+const CONCURRENT_RELEASES: usize = 3;
 
 /// The holds for which this process placed nothing on the server, because the backup did not need
 /// one.
@@ -56,7 +56,7 @@ pub(super) async fn advance(
         // starts that database afresh, or drops its slot.
         match moving.await {
             Ok(_) => {}
-            Err(fault) if is_lasting(&fault) || !fault.is_retryable() => {
+            Err(fault) if is_permanent_read_error(&fault) || !fault.is_retryable() => {
                 tracing::warn!(database = %database.name, %fault, "a slot is not moved");
             }
             Err(fault) => outcome = outcome.and(Err(fault.context(&database.name))),
@@ -82,7 +82,10 @@ pub(super) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(),
         releases.push(release_one(member, &session, hold, database, is_entered));
     }
     // One inaccessible database must not stop the other slots from being released.
-    let released: Vec<_> = stream::iter(releases).buffered(AT_ONCE).collect().await;
+    let released: Vec<_> = stream::iter(releases)
+        .buffered(CONCURRENT_RELEASES)
+        .collect()
+        .await;
     released.into_iter().collect()
 }
 
@@ -102,7 +105,7 @@ async fn release_one(
         Ok(session) => hold::release(&session, &names).await,
         // The database was dropped with all its contents, or its files are damaged. Only its slot
         // still uses server resources.
-        Err(fault) if fault.code == ErrorCode::NotFound || is_lasting(&fault) => {
+        Err(fault) if fault.code == ErrorCode::NotFound || is_permanent_read_error(&fault) => {
             hold::drop_slot(session, &names.slot).await
         }
         Err(fault) => Err(fault),

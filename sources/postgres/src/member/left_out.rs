@@ -95,7 +95,7 @@ WHERE $1 OR is_read AND (NOT may_use OR NOT may_select OR is_hidden) ORDER BY oi
 
 /// Selects all partitions and inheritance descendants of the given tables, each with its root
 /// table.
-const HEIRS: &str = "
+const DESCENDANTS_QUERY: &str = "
 WITH RECURSIVE heir(oid, root) AS (
     SELECT i.inhrelid, i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhparent = ANY ($1)
     UNION
@@ -153,7 +153,7 @@ impl Gaps {
             }
             gaps.names.push((candidate.schema, candidate.name));
         }
-        gaps.add_heirs(session, &target, database).await?;
+        gaps.add_descendants(session, &target, database).await?;
         gaps.schemas = excluded_schemas(session, database, &patterns).await?;
         gaps.complete(session).await?;
         Ok(gaps)
@@ -184,7 +184,7 @@ impl Gaps {
         }
         let target = with_partitions(session, &backup.target, database).await?;
         let target = TargetIndex::of(&target);
-        self.add_heirs(session, &target, database).await?;
+        self.add_descendants(session, &target, database).await?;
         self.complete(session).await
     }
 
@@ -205,7 +205,7 @@ impl Gaps {
 
     /// Also omits the descendants of omitted tables, because a table cannot be created without its
     /// parent.
-    async fn add_heirs(
+    async fn add_descendants(
         &mut self,
         session: &Session,
         target: &TargetIndex<'_>,
@@ -215,7 +215,7 @@ impl Gaps {
         if parents.is_empty() {
             return Ok(());
         }
-        for row in session.query(HEIRS, &[&parents]).await? {
+        for row in session.query(DESCENDANTS_QUERY, &[&parents]).await? {
             let oid = Oid(row.get(0));
             if !self.relations.insert(oid) {
                 continue;
@@ -279,7 +279,7 @@ fn covers(target: &TargetIndex<'_>, database: &str, table: &str) -> bool {
 ///
 /// # Errors
 /// The first problem, if the job is strict.
-pub(super) fn tell_unknown(
+pub(super) fn report_unknown_sequences(
     notes: &Notes,
     (database, role): (&str, &str),
     sequences: &[SequenceValue],
@@ -427,12 +427,12 @@ fn refuse_tables(backup: &LoggedBackup, report: &Report) -> Result<(), Fault> {
         let relations = database.covered(&backup.target);
         relations.map(move |relation| (&database.name, relation))
     });
-    let wanted = relations.filter(|(database, relation)| {
+    let requested = relations.filter(|(database, relation)| {
         let layout = &relation.layout;
         !exclude.has_table(database, &layout.schema, &layout.name)
     });
     let (unread, read): (Vec<_>, Vec<_>) =
-        wanted.partition(|(_, relation)| blocking(&relation.findings).next().is_some());
+        requested.partition(|(_, relation)| blocking(&relation.findings).next().is_some());
     let is_nothing = matches!(backup.target, Target::Tables(_)) && read.is_empty();
     match is_nothing || backup.notes.is_strict() {
         true => refuse(
@@ -446,7 +446,7 @@ fn refuse_tables(backup: &LoggedBackup, report: &Report) -> Result<(), Fault> {
 
 /// Whether an error is permanent and affects only one database, so that the others can still be
 /// backed up.
-pub(super) fn is_of_one_database(fault: &Fault) -> bool {
+pub(super) fn affects_only_one_database(fault: &Fault) -> bool {
     matches!(
         fault.code,
         ErrorCode::FailedPrecondition
@@ -460,7 +460,7 @@ pub(super) fn is_of_one_database(fault: &Fault) -> bool {
 ///
 /// # Errors
 /// The first failure, if no other database remains or the job is strict.
-pub(super) fn go_on_without(
+pub(super) fn skip_failed_databases(
     backup: &LoggedBackup,
     failures: Vec<(&str, Fault)>,
     is_more: bool,
@@ -495,7 +495,7 @@ pub(super) fn exclusions<'a>(
 }
 
 /// Notes exclusion patterns that match nothing, because they may be misspelt.
-pub(super) async fn tell_unused(
+pub(super) async fn note_unused_exclusions(
     member: &PostgresMember,
     backup: &LoggedBackup,
     present: &[Database],
@@ -529,8 +529,8 @@ pub(super) async fn tell_unused(
         }
     }
     for (text, pattern) in exclude.tables.iter().zip(&patterns.tables) {
-        let is_it = |name: &[String; 3]| pattern.matches(&name.each_ref().map(String::as_str));
-        if !names.iter().any(is_it) {
+        let is_match = |name: &[String; 3]| pattern.matches(&name.each_ref().map(String::as_str));
+        if !names.iter().any(is_match) {
             tell("table", text);
         }
     }

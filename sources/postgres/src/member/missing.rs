@@ -24,7 +24,7 @@ pub(super) async fn missing(
     member: &PostgresMember,
     target: &Target,
 ) -> Result<Vec<TableName>, Fault> {
-    let mut wanted: BTreeMap<&str, Vec<&TableName>> = BTreeMap::new();
+    let mut requested: BTreeMap<&str, Vec<&TableName>> = BTreeMap::new();
     let databases: Vec<TableName>;
     let names = match target {
         Target::Source => return Ok(Vec::new()),
@@ -35,7 +35,7 @@ pub(super) async fn missing(
         Target::Tables(names) => names,
     };
     for name in names {
-        wanted.entry(&name.database).or_default().push(name);
+        requested.entry(&name.database).or_default().push(name);
     }
     let session = Session::connect(&member.env, &member.dsn, Purpose::Control).await?;
     let rows = session
@@ -46,7 +46,7 @@ pub(super) async fn missing(
         .await?;
     let present: BTreeSet<String> = rows.iter().map(|row| row.get(0)).collect();
     let mut missing = Vec::new();
-    for (database, names) in wanted {
+    for (database, names) in requested {
         if present.contains(database) {
             missing.extend(missing_tables(member, database, &names).await?);
         } else {
@@ -63,10 +63,10 @@ async fn missing_tables(
 ) -> Result<Vec<TableName>, Fault> {
     // A named database may be empty. A named schema may not, because that is indistinguishable from
     // a misspelling.
-    let wanted = names.iter().map(|name| name.table.as_str());
-    let wanted = wanted.filter(|table| !table.is_empty() && *table != "*");
+    let requested = names.iter().map(|name| name.table.as_str());
+    let requested = requested.filter(|table| !table.is_empty() && *table != "*");
     let (patterns, tables): (Vec<&str>, Vec<&str>) =
-        wanted.partition(|table| table.ends_with(".*"));
+        requested.partition(|table| table.ends_with(".*"));
     if patterns.is_empty() && tables.is_empty() {
         return Ok(Vec::new());
     }

@@ -14,13 +14,13 @@ use crate::copy::CopyBlocks;
 use crate::hold;
 use crate::layout::Layout;
 use crate::pages::{LayoutChange, OpenOutcome, PartRead, open_range};
-use crate::session::is_lasting;
+use crate::session::is_permanent_read_error;
 
 /// The size of one block of rows, in bytes.
 const BLOCK: usize = 256 << 10;
 
 /// The maximum number of retries for a relation that keeps being renamed.
-const RENAMES: usize = 5;
+const MAX_RENAME_RETRIES: usize = 5;
 
 /// See [`holdfast_source::LoggedSource::read`].
 pub(super) async fn read(
@@ -43,7 +43,7 @@ pub(super) async fn read(
             return layer_writer.advance(None, ByteCount(0)).await;
         }
     };
-    throttle::leave_room(&session).await?;
+    throttle::check_spare_connections(&session).await?;
     // An unpublished relation is copied in full when the backup settles. It may have been
     // unpublished because another range was unreadable.
     if let Some(membership) = plan.standing.membership
@@ -119,7 +119,7 @@ async fn follow(
     let Some(now) = catalog::read_one(&session, plan.layout.oid).await? else {
         return Ok(false);
     };
-    if renames > RENAMES {
+    if renames > MAX_RENAME_RETRIES {
         return Err(Fault::new(
             ErrorCode::Unavailable,
             format!("{} is renamed all the time", plan.layout.display_name()),
@@ -234,7 +234,7 @@ impl<'a> RowWriter<'a> {
     /// Ends the object of a relation that cannot be read completely, so that another can begin.
     /// Nothing will refer to it. Returns `fault`, or the error from ending the object.
     pub(super) async fn cut_short(self, fault: Fault) -> Fault {
-        match is_lasting(&fault) {
+        match is_permanent_read_error(&fault) {
             true => self.end().await.err().unwrap_or(fault),
             false => fault,
         }

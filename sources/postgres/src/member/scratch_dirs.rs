@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OnceCell;
 
 /// The maximum depth to which subdirectories are searched for files.
-const DEEPEST: u32 = 3;
+const MAX_CLEANUP_DEPTH: u32 = 3;
 
 /// The scratch directories of one process, below a directory of its own.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl ScratchDirs {
                     .env
                     .blocking(move || {
                         disk.create_dir_all(&directory)?;
-                        empty(disk.as_ref(), &directory, DEEPEST)
+                        empty(disk.as_ref(), &directory, MAX_CLEANUP_DEPTH)
                     })
                     .await;
                 emptied.map_err(|error| fault(&self.directory, &error))

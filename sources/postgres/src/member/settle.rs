@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use super::begin::system;
 use super::catalog::{Content, DatabaseCatalog, HoldState, RelationEntry, table_name};
-use super::left_out::{Gaps, Omissions, tell_unknown};
+use super::left_out::{Gaps, Omissions, report_unknown_sequences};
 use super::plan::{DatabasePlan, LogPlan, database_plan};
 use super::scratch_dirs::ScratchDir;
 use super::unreadable::UnreadRelation;
@@ -34,7 +34,7 @@ use crate::exact::{HeldSnapshot, log_end};
 use crate::hold::{self, HoldWait, WaitReporter};
 use crate::layout::{Handling, Layout, Lsn, Oid, WholeReason};
 use crate::replication::{ReplicationSession, SystemIdentity};
-use crate::session::{Session, is_lasting};
+use crate::session::{Session, is_permanent_read_error};
 use changes::{ChangeCollector, WindowChanges};
 use small::{SmallCopies, SmallRelation};
 use view::DatabaseSnapshot;
@@ -100,7 +100,7 @@ async fn settle_database(
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
     let session = member.control(&plan.name).await?;
-    throttle::leave_room(&session).await?;
+    throttle::check_spare_connections(&session).await?;
     let mut settling = SettleContext {
         member,
         backup,
@@ -147,9 +147,9 @@ async fn settle_database(
         let is_gone = matches!(fault.code, ErrorCode::HistoryGone | ErrorCode::NotFound);
         // The server's functions use the current catalogs, so an object that was dropped after the
         // snapshot looks like damage.
-        let sounds_damaged = is_lasting(&fault) && !backup.notes.is_strict();
-        let may_pass = is_gone || sounds_damaged && tries < ATTEMPTS;
-        if !may_pass {
+        let looks_like_damage = is_permanent_read_error(&fault) && !backup.notes.is_strict();
+        let may_be_transient = is_gone || looks_like_damage && tries < ATTEMPTS;
+        if !may_be_transient {
             return Err(fault);
         }
         if tries == ATTEMPTS {
@@ -245,11 +245,11 @@ impl SettleContext<'_> {
         };
         let (slot, database) = (&log.names.slot, &self.plan.name);
         hold::verify_present(&self.session, slot, database, log.start, &then, &now).await?;
-        self.see_to_budget().await
+        self.check_wal_budget().await
     }
 
     /// Checks the hold's retained WAL against its budget.
-    async fn see_to_budget(&self) -> Result<(), Fault> {
+    async fn check_wal_budget(&self) -> Result<(), Fault> {
         let Some(log) = &self.plan.log else {
             return Ok(());
         };
@@ -284,7 +284,8 @@ impl SettleContext<'_> {
             .collect();
         let published = hold::publish(&self.session, &log.names.publication, &layouts).await;
         let is_passed = |fault: &Fault| {
-            matches!(fault.code, ErrorCode::Unavailable | ErrorCode::NotFound) || is_lasting(fault)
+            matches!(fault.code, ErrorCode::Unavailable | ErrorCode::NotFound)
+                || is_permanent_read_error(fault)
         };
         match published {
             Err(fault) if is_passed(&fault) => {
@@ -398,7 +399,7 @@ impl SettleContext<'_> {
         held.keep(env, dsn).await?;
         gaps.tell(&self.backup.notes, &self.plan.name)?;
         let whose = (self.plan.name.as_str(), self.session.info().user.as_str());
-        tell_unknown(&self.backup.notes, whose, &view.sequences)?;
+        report_unknown_sequences(&self.backup.notes, whose, &view.sequences)?;
         if let Some(changes) = &changes {
             let replaced = small.left(self, &view, |layout| changes.replaced.contains(&layout.oid));
             small.copy(self, &held, replaced, layer_writer).await?;
@@ -470,7 +471,7 @@ impl SettleContext<'_> {
         upto: Lsn,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        self.see_to_budget().await?;
+        self.check_wal_budget().await?;
         // The log is only needed for planned relations and for commit times.
         if self.window.planned.is_empty() && !(self.backup.history && log.continues) {
             return Ok(());

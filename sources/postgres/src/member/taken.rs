@@ -19,12 +19,12 @@ pub(super) async fn taken_endings(
     tables: &[TableName],
     endings: &[String],
 ) -> Result<Vec<String>, Fault> {
-    let mut wanted: BTreeMap<&str, Vec<&TableName>> = BTreeMap::new();
+    let mut by_database: BTreeMap<&str, Vec<&TableName>> = BTreeMap::new();
     for table in tables {
-        wanted.entry(&table.database).or_default().push(table);
+        by_database.entry(&table.database).or_default().push(table);
     }
     let mut taken = BTreeSet::new();
-    for (database, tables) in wanted {
+    for (database, tables) in by_database {
         let session = match member.control(database).await {
             Ok(session) => session,
             // The restore itself reports the missing database.

@@ -65,10 +65,10 @@ impl MemberThrottle {
         self.streams.acquire().await.map_err(|_| closed())
     }
 
-    /// Takes up to `most` idle streams without waiting.
-    pub(super) fn idle_streams(&self, most: usize) -> Vec<SemaphorePermit<'_>> {
+    /// Takes up to `limit` idle streams without waiting.
+    pub(super) fn idle_streams(&self, limit: usize) -> Vec<SemaphorePermit<'_>> {
         let idle = std::iter::from_fn(|| self.streams.try_acquire().ok());
-        idle.take(most).collect()
+        idle.take(limit).collect()
     }
 
     /// Waits for a permit to settle a database.
@@ -101,7 +101,7 @@ impl MemberThrottle {
 
 /// Returns the maximum number of concurrent sessions of one process on a member, for the preflight
 /// check.
-pub(super) fn most_sessions(limits: &Limits) -> usize {
+pub(super) fn max_member_sessions(limits: &Limits) -> usize {
     readers(limits)
         .saturating_add(SETTLING * SETTLING_SESSIONS)
         .saturating_add(1)
@@ -119,7 +119,7 @@ fn closed() -> Fault {
 ///
 /// # Errors
 /// `Unavailable` if it does not. The caller can retry later.
-pub(super) async fn leave_room(session: &Session) -> Result<(), Fault> {
+pub(super) async fn check_spare_connections(session: &Session) -> Result<(), Fault> {
     let row = session
         .query_one(
             &format!("SELECT pg_catalog.current_setting('max_connections')::pg_catalog.int8

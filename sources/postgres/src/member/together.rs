@@ -30,7 +30,7 @@ const APART_BYTES: u64 = 128 << 10;
 
 /// The maximum size of the rows that one group may return, in bytes. Compressed values may expand
 /// greatly.
-const MOST_BYTES: usize = 64 << 20;
+const MAX_GROUP_RESPONSE_BYTES: usize = 64 << 20;
 
 /// Relations that are read in one transaction.
 #[derive(Default)]
@@ -124,7 +124,8 @@ impl ReadGroup {
     ) -> Result<Vec<RelationRows>, Fault> {
         let answer = answer(throttle, session, self).await?;
         let group = Arc::clone(self);
-        env.blocking(move || take_apart(&answer, &group)).await
+        env.blocking(move || split_by_relation(&answer, &group))
+            .await
     }
 }
 
@@ -135,7 +136,7 @@ async fn answer(
     group: &ReadGroup,
 ) -> Result<GroupBlocks, Fault> {
     let spelling = session.spelling();
-    let mut room = MOST_BYTES;
+    let mut room = MAX_GROUP_RESPONSE_BYTES;
     if !group.are_apart {
         let sql = copy_together(&group.relations, spelling);
         let blocks = blocks(throttle, session, &sql, &mut room).await?;
@@ -182,7 +183,7 @@ async fn blocks(
 }
 
 /// Splits a group's response into each relation's rows. Blocking.
-fn take_apart(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<RelationRows>, Fault> {
+fn split_by_relation(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<RelationRows>, Fault> {
     let mut relations: Vec<RelationRows> = group
         .forms
         .iter()

@@ -14,7 +14,7 @@ use crate::hold::{self, HoldNames};
 use crate::identifier::qualified;
 use crate::layout::Layout;
 use crate::preflight::{Finding, Severity};
-use crate::session::{Session, is_lasting, sql_state};
+use crate::session::{Session, is_permanent_read_error, sql_state};
 
 /// A relation that cannot be read, and why.
 #[derive(Debug, Clone)]
@@ -31,7 +31,7 @@ pub(super) struct UnreadRelation {
 /// `fault` itself if it is transient or not specific to the relation. `FailedPrecondition` if the
 /// job is strict.
 pub(super) fn of_relation(backup: &LoggedBackup, fault: Fault) -> Result<Fault, Fault> {
-    match (is_lasting(&fault), backup.notes.is_strict()) {
+    match (is_permanent_read_error(&fault), backup.notes.is_strict()) {
         (true, false) => Ok(fault),
         (true, true) => Err(Fault {
             code: ErrorCode::FailedPrecondition,
@@ -48,7 +48,7 @@ pub(super) fn is_of_database(backup: &LoggedBackup, fault: &Fault) -> bool {
         fault.code,
         ErrorCode::FailedPrecondition | ErrorCode::NotFound
     );
-    (is_refused || is_lasting(fault)) && !backup.notes.is_strict()
+    (is_refused || is_permanent_read_error(fault)) && !backup.notes.is_strict()
 }
 
 /// Abandons a relation's page ranges, because the range that starts at `page` cannot be read.

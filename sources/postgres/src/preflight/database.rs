@@ -172,11 +172,11 @@ async fn locks(
     const TABLES: &str = "SELECT count(*) FROM pg_catalog.pg_class c
         WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384";
     let tables: i64 = session.query_one(TABLES, &[]).await?.get(0);
-    let room = LockCapacity::read(session).await?;
-    if tables <= room.locks {
+    let capacity = LockCapacity::read(session).await?;
+    if tables <= capacity.locks {
         return Ok(None);
     }
-    let (severity, about) = match tables / 2 > room.locks && !has_exclusions {
+    let (severity, about) = match tables / 2 > capacity.locks && !has_exclusions {
         true => (Severity::Blocks, about_database(database)),
         false => (Severity::Warning, "locks".to_owned()),
     };
@@ -185,10 +185,10 @@ async fn locks(
         about,
         format!(
             "pg_dump locks all {tables} tables at once, and the server is sure to have room for {} locks",
-            room.locks
+            capacity.locks
         ),
     );
-    Ok(Some(finding.mend(room.mend(tables))))
+    Ok(Some(finding.mend(capacity.mend(tables))))
 }
 
 /// Reports the unreadable sequences that are covered themselves or serve a covered table.

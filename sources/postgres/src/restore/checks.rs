@@ -67,7 +67,7 @@ const PLACE: &str = "(SELECT n.nspname FROM pg_catalog.pg_namespace AS n WHERE n
 impl WorkDatabase {
     /// Removes the checks that may reject rows. Call this after creating the tables and before
     /// loading. The checks' functions run under the search paths of their tables and domains.
-    pub(super) async fn take_checks_away(
+    pub(super) async fn remove_risky_checks(
         &self,
         session: &Session,
         running_paths: &BTreeMap<(String, String), String>,
@@ -83,7 +83,7 @@ impl WorkDatabase {
 
     /// Removes all remaining checks, because one rejected a row. Returns `false` if there were
     /// none.
-    pub(super) async fn take_all_checks_away(&self) -> Result<bool, Fault> {
+    pub(super) async fn remove_all_checks(&self) -> Result<bool, Fault> {
         let session = self.open().await?;
         // The checks that call functions are already gone.
         let taken = self.take_away(&session, ("", ""), &BTreeMap::new()).await;

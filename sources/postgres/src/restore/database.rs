@@ -185,7 +185,7 @@ impl DatabaseRestore {
             )
             .await?;
         self.work_db
-            .take_checks_away(&session, &plan.running_paths)
+            .remove_risky_checks(&session, &plan.running_paths)
             .await
     }
 
@@ -203,7 +203,7 @@ impl DatabaseRestore {
     /// # Errors
     /// The server returns an error.
     pub async fn put_checks_off(&self) -> Result<bool, Fault> {
-        self.work_db.take_all_checks_away().await
+        self.work_db.remove_all_checks().await
     }
 
     /// Builds the indexes, and the constraints that use them.
@@ -283,7 +283,9 @@ impl DatabaseRestore {
         if !self.work_db.marks.exist(&session).await? {
             return Ok(());
         }
-        self.work_db.tell_problems(&session, progress).await?;
+        self.work_db
+            .report_recorded_problems(&session, progress)
+            .await?;
         let context = "cannot finish the database";
         let begin = format!(
             "BEGIN; SET LOCAL synchronous_commit = on; {}",

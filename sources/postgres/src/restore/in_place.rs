@@ -40,7 +40,7 @@ impl DatabaseRestore {
     ///
     /// # Errors
     /// The reason that it cannot, or a server error.
-    pub(super) async fn look_in_place(&self, maintenance: &Session) -> Result<String, Fault> {
+    pub(super) async fn check_in_place(&self, maintenance: &Session) -> Result<String, Fault> {
         let (target, name) = (&self.work_db.target, &self.name);
         let shown = name.escape_debug();
         if !target.has_database(maintenance, name).await? {
@@ -71,7 +71,7 @@ impl DatabaseRestore {
 
     /// Claims the empty database for the restore, and revokes public access.
     pub(super) async fn occupy(&self, maintenance: &Session) -> Result<(), Fault> {
-        self.look_in_place(maintenance).await?;
+        self.check_in_place(maintenance).await?;
         let session = self.work_db.open().await?;
         if is_occupied(&session, &self.sign()).await? {
             return Ok(());
@@ -89,7 +89,7 @@ impl DatabaseRestore {
     }
 
     /// Releases the restore's claim on the database.
-    pub(super) async fn let_go(&self) -> Result<(), Fault> {
+    pub(super) async fn release_claim(&self) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
         let sql = format!("DROP SCHEMA IF EXISTS {}", quote(&self.sign()));
         run(&session, CONTEXT, &durable_transaction(&sql)).await

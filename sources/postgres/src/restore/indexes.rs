@@ -16,10 +16,10 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The minimum memory for one index build, in MiB. This is PostgreSQL's default.
-const LEAST_MEMORY: u64 = 64;
+const MIN_INDEX_MEMORY_MIB: u64 = 64;
 
 /// The interval between two polls of the indexes' progress.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const PROGRESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Selects the index builds in the session's database, each with its pid and its progress in
 /// thousandths. The first half covers reading the table, and the second writing the index.
@@ -41,7 +41,7 @@ pub struct IndexLimits {
 impl IndexLimits {
     fn settings(self) -> String {
         let sessions = u64::try_from(self.sessions.max(1)).unwrap_or(1);
-        let memory = (self.memory / sessions).max(LEAST_MEMORY);
+        let memory = (self.memory / sessions).max(MIN_INDEX_MEMORY_MIB);
         format!("SET maintenance_work_mem = '{memory}MB'")
     }
 }
@@ -202,7 +202,7 @@ impl RunningSteps {
             tokio::select! {
                 biased;
                 _ = &mut over => return,
-                () = tokio::time::sleep(LOOK_AGAIN) => {}
+                () = tokio::time::sleep(PROGRESS_POLL_INTERVAL) => {}
             }
             let Ok(built) = ask(session, "cannot read the progress of indexes", BUILT).await else {
                 return;

@@ -1,7 +1,7 @@
 //! Creates an object under a search path that preserves its meaning.
 
 use super::marks::Marks;
-use crate::expressions::made_now;
+use crate::expressions::uses_in_current_transaction;
 use crate::identifier::literal;
 use crate::schema::{Step, Uses};
 use crate::session::{Session, sql_state};
@@ -116,7 +116,7 @@ async fn make_under(
         return run(session, context, &format!("{sql}\nCOMMIT")).await;
     };
     run(session, context, &sql).await?;
-    if uses.is_met_by(&made_now(session).await?) {
+    if uses.is_met_by(&uses_in_current_transaction(session).await?) {
         return run(session, context, "COMMIT").await;
     }
     Err(Fault::new(

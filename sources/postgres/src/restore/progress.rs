@@ -24,17 +24,17 @@ pub trait RestoreProgress: Debug + Send + Sync {
     /// Reports a difference from the source. The restore continues.
     fn warning(&self, text: &str);
 
-    /// Reports an object that is missing or wrong in the result. `mend` is the statement that fixes
+    /// Reports an object that is missing or wrong in the result. `remedy` is the statement that fixes
     /// it.
     ///
     /// # Errors
     /// The problem itself, if the restore is strict.
-    fn problem(&self, what: &str, mend: Option<&str>) -> Result<(), Fault>;
+    fn problem(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault>;
 
     /// Reports an object that exists but is incomplete, such as a constraint that is not validated
     /// for existing rows, or a view without its rows.
     ///
     /// # Errors
     /// As [`RestoreProgress::problem`].
-    fn difference(&self, what: &str, mend: Option<&str>) -> Result<(), Fault>;
+    fn difference(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault>;
 }

@@ -20,10 +20,10 @@ const RENAME_TRIES: u32 = 20;
 const RENAME_PAUSE: Duration = Duration::from_millis(500);
 
 /// The maximum number of polls for a database to have no sessions. The rename is then tried anyway.
-const LOOKS: u32 = 100;
+const MAX_SESSION_POLLS: u32 = 100;
 
 /// The pause between two polls.
-const LOOK_PAUSE: Duration = Duration::from_millis(5);
+const SESSION_POLL_PAUSE: Duration = Duration::from_millis(5);
 
 /// The databases that every server has. A session in one of them can rename any other.
 const ELSEWHERE: [&str; 2] = ["postgres", "template1"];
@@ -54,9 +54,12 @@ impl DatabaseRestore {
     ///
     /// # Errors
     /// The reason that there is no destination, or a server error.
-    pub(crate) async fn look_for_place(&self, session: &Session) -> Result<Option<String>, Fault> {
+    pub(crate) async fn check_destination(
+        &self,
+        session: &Session,
+    ) -> Result<Option<String>, Fault> {
         if self.is_in_place() {
-            return self.look_in_place(session).await.map(Some);
+            return self.check_in_place(session).await.map(Some);
         }
         if !self
             .work_db
@@ -140,7 +143,7 @@ impl DatabaseRestore {
                 .facts
                 .settings_statements(&self.name, &roles, rights, owners);
             self.set_all(&session, &settings, progress).await?;
-            return self.let_go().await;
+            return self.release_claim().await;
         }
         if session.info().database == self.name {
             let elsewhere = ELSEWHERE.iter().find(|name| **name != self.name);
@@ -330,11 +333,11 @@ async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
         literal(database)
     );
     let context = "cannot end sessions in a database of the restore";
-    for _ in 0..LOOKS {
+    for _ in 0..MAX_SESSION_POLLS {
         if ask(session, context, &sql).await?.is_empty() {
             break;
         }
-        tokio::time::sleep(LOOK_PAUSE).await;
+        tokio::time::sleep(SESSION_POLL_PAUSE).await;
     }
     Ok(())
 }

@@ -142,13 +142,13 @@ impl WorkDatabase {
             ),
         };
         let problem = self.problem(kind, &step.mark, &what, &mend, progress)?;
-        let in_its_place = match (closed, replaced_view(&step.sql)) {
+        let substitute = match (closed, replaced_view(&step.sql)) {
             (Some(policy), _) => policy + &problem,
             (None, Some(view)) => drop_with_readers(session, view).await? + &problem,
             (None, None) => problem,
         };
         let settled = Step {
-            sql: in_its_place,
+            sql: substitute,
             // The substitute does not use the original's operators and functions.
             lookup: Lookup::default(),
             ..step.clone()
@@ -177,7 +177,7 @@ impl WorkDatabase {
     }
 
     /// Reports all recorded problems again, before the marks are dropped.
-    pub(super) async fn tell_problems(
+    pub(super) async fn report_recorded_problems(
         &self,
         session: &Session,
         progress: &dyn RestoreProgress,

@@ -26,7 +26,7 @@ const CONTEXT: &str = "cannot prepare the definitions of the tables";
 ///
 /// Functions come first, because their references name types that move later. The functions that
 /// PostgreSQL creates for a range type do not move with the type.
-const NEEDED: &str = "SELECT o.kind, o.schema, o.reference, o.finder FROM ( \
+const DEPENDENCIES_QUERY: &str = "SELECT o.kind, o.schema, o.reference, o.finder FROM ( \
        SELECT CASE t.typtype WHEN 'd' THEN 'DOMAIN' ELSE 'TYPE' END AS kind, n.nspname AS schema, t.oid::pg_catalog.regtype::text AS reference, \
          'to_regtype' AS finder, t.oid AS oid, 'pg_catalog.pg_type'::pg_catalog.regclass AS class \
        FROM pg_catalog.pg_type AS t JOIN pg_catalog.pg_namespace AS n ON n.oid = t.typnamespace \
@@ -49,7 +49,7 @@ const NEEDED: &str = "SELECT o.kind, o.schema, o.reference, o.finder FROM ( \
 
 /// Lists the columns and domains whose defaults use a sequence: schema and name of the table or
 /// domain, column, and schema and name of the sequence.
-const BORROWED: &str = "SELECT b.schema, b.name, b.attribute, m.nspname, s.relname FROM ( \
+const SEQUENCE_DEFAULTS_QUERY: &str = "SELECT b.schema, b.name, b.attribute, m.nspname, s.relname FROM ( \
        SELECT n.nspname AS schema, c.relname AS name, a.attname AS attribute, 'pg_catalog.pg_attrdef'::pg_catalog.regclass AS class, f.oid \
        FROM pg_catalog.pg_attrdef AS f JOIN pg_catalog.pg_class AS c ON c.oid = f.adrelid \
        JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
@@ -128,7 +128,7 @@ impl TableRestore {
             run(session, CONTEXT, &format!("CREATE SCHEMA {}", quote(stage))).await?;
         }
         // Stage the dependencies that the target lacks along with the tables.
-        for row in ask(session, CONTEXT, NEEDED).await? {
+        for row in ask(session, CONTEXT, DEPENDENCIES_QUERY).await? {
             let (kind, schema) = (row.text(0), row.text(1));
             let (reference, finder) = (row.text(2), row.text(3));
             if let Some(stage) = self.stages.get(&schema)
@@ -152,7 +152,8 @@ impl TableRestore {
         for (number, table) in self.tables.iter().enumerate() {
             let old = qualified(&table.schema, &table.name);
             if let Some(names) = taken.get_mut(&table.to_schema) {
-                self.rename_followers(session, table, &old, names).await?;
+                self.rename_owned_objects(session, table, &old, names)
+                    .await?;
             }
             let between = between(number);
             let sql = format!("ALTER TABLE {old} RENAME TO {}", quote(&between));
@@ -191,7 +192,7 @@ impl TableRestore {
 
     /// Gives a table's indexes, sequences and statistics objects names that are unused in the
     /// target schema.
-    async fn rename_followers(
+    async fn rename_owned_objects(
         &self,
         session: &Session,
         table: &StagedTable,
@@ -228,8 +229,8 @@ async fn build(session: &Session, plan: &Plan) -> Result<(), Fault> {
         if let Err(fault) = make(session, None, step, CONTEXT).await {
             // A sequence may belong to a table that is not restored, and an index may attach to the
             // index of such a parent.
-            let stays = ["sequence owned by", "index attach"];
-            if !stays.iter().any(|label| step.name.starts_with(label)) {
+            let may_fail = ["sequence owned by", "index attach"];
+            if !may_fail.iter().any(|label| step.name.starts_with(label)) {
                 return Err(fault.context(&step.name));
             }
         }
@@ -245,7 +246,7 @@ async fn drop_defaults(
     if sequences.is_empty() {
         return Ok(());
     }
-    for row in ask(session, CONTEXT, BORROWED).await? {
+    for row in ask(session, CONTEXT, SEQUENCE_DEFAULTS_QUERY).await? {
         if !sequences.contains(&(row.text(3), row.text(4))) {
             continue;
         }
@@ -266,17 +267,17 @@ fn between(number: usize) -> String {
 /// Renames an object along with its table: `orders_pkey` becomes `orders_old_pkey`. Appends a
 /// number if that name is taken.
 fn free_name(name: &str, table: &str, to: &str, taken: &BTreeSet<String>) -> String {
-    let wanted = match name.strip_prefix(table) {
+    let preferred = match name.strip_prefix(table) {
         Some(rest) if table != to => cut(&format!("{to}{rest}")).into_owned(),
         _ => name.to_owned(),
     };
-    let mut candidate = wanted.clone();
+    let mut candidate = preferred.clone();
     let mut number = 1u32;
     while taken.contains(&candidate) {
         let suffix = format!("_{number}");
-        let room = 63usize.saturating_sub(suffix.len());
-        let kept = wanted.floor_char_boundary(room.min(wanted.len()));
-        candidate = format!("{}{suffix}", wanted.get(..kept).unwrap_or_default());
+        let max_len = 63usize.saturating_sub(suffix.len());
+        let kept = preferred.floor_char_boundary(max_len.min(preferred.len()));
+        candidate = format!("{}{suffix}", preferred.get(..kept).unwrap_or_default());
         number += 1;
     }
     candidate

@@ -184,7 +184,7 @@ impl TableRestore {
             )
             .await?;
         self.work_db
-            .take_checks_away(&session, &steps.running_paths)
+            .remove_risky_checks(&session, &steps.running_paths)
             .await
     }
 
@@ -235,7 +235,7 @@ impl TableRestore {
     /// # Errors
     /// Any server error.
     pub async fn put_checks_off(&self) -> Result<bool, Fault> {
-        self.work_db.take_all_checks_away().await
+        self.work_db.remove_all_checks().await
     }
 
     /// Returns the staged table that receives the rows of `layout` until it is published.
@@ -337,7 +337,9 @@ impl TableRestore {
                 progress,
             )
             .await?;
-        self.work_db.tell_problems(&session, progress).await
+        self.work_db
+            .report_recorded_problems(&session, progress)
+            .await
     }
 
     /// Moves everything into place in one transaction. Idempotent.

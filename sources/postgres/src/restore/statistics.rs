@@ -61,11 +61,12 @@ impl WorkDatabase {
                     if !are_done {
                         progress.started(&table);
                         if let Some(path) = path {
-                            Target::find_as(&session, Some(path)).await?;
+                            Target::apply_search_path(&session, Some(path)).await?;
                         }
                         analyze_all_of(&session, &table, progress).await?;
                         if path.is_some() {
-                            Target::find_as(&session, self.search_path.as_deref()).await?;
+                            Target::apply_search_path(&session, self.search_path.as_deref())
+                                .await?;
                         }
                     }
                     progress.ended(&table, bytes);
@@ -98,10 +99,10 @@ async fn analyze_all_of(
     table: &str,
     progress: &dyn RestoreProgress,
 ) -> Result<(), Fault> {
-    let Some(refusal) = analyze_one(session, table).await? else {
+    let Some(error) = analyze_one(session, table).await? else {
         return Ok(());
     };
-    progress.warning(&format!("not analyzed: {refusal}"));
+    progress.warning(&format!("not analyzed: {error}"));
     // One failing partition aborts the whole statement.
     let sql = format!(
         "SELECT pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname) \
@@ -110,8 +111,8 @@ async fn analyze_all_of(
         literal(table)
     );
     for row in ask(session, "cannot list partitions", &sql).await? {
-        if let Some(refusal) = analyze_one(session, &row.text(0)).await? {
-            progress.warning(&format!("not analyzed: {refusal}"));
+        if let Some(error) = analyze_one(session, &row.text(0)).await? {
+            progress.warning(&format!("not analyzed: {error}"));
         }
     }
     Ok(())

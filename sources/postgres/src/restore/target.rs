@@ -79,12 +79,15 @@ impl Target {
     ) -> Result<Session, Fault> {
         let session = self.session(database).await?;
         run(&session, "cannot set up a session", "SET lock_timeout = 0").await?;
-        Self::find_as(&session, search_path).await?;
+        Self::apply_search_path(&session, search_path).await?;
         Ok(session)
     }
 
     /// Sets the search path, so that functions resolve names as they did at the source.
-    pub(super) async fn find_as(session: &Session, search_path: Option<&str>) -> Result<(), Fault> {
+    pub(super) async fn apply_search_path(
+        session: &Session,
+        search_path: Option<&str>,
+    ) -> Result<(), Fault> {
         let Some(path) = search_path else {
             return Ok(());
         };

@@ -11,13 +11,13 @@ use crate::text_row::run;
 use holdfast_types::Fault;
 
 /// The maximum number of steps per transaction. Their objects stay locked until it ends.
-const TOGETHER: usize = 50;
+const MAX_BATCH_STEPS: usize = 50;
 
 /// The maximum size of a table whose steps are batched.
 pub(super) const SMALL_BYTES: u64 = 1 << 20;
 
 /// The maximum total size of the tables in a batch, so that several sessions share the work.
-const TOGETHER_BYTES: u64 = 4 << 20;
+const MAX_BATCH_BYTES: u64 = 4 << 20;
 
 /// The prefix of steps that create an object in a tablespace. The setting lasts for the rest of the
 /// transaction.
@@ -26,21 +26,21 @@ const TABLESPACE: &str = "SET LOCAL default_tablespace";
 /// Splits items into batches, preserving order. Consecutive items with the same `shared` value are
 /// batched. Every other item stands alone.
 pub(super) fn in_groups<T, S: PartialEq>(
-    things: impl IntoIterator<Item = T>,
+    items: impl IntoIterator<Item = T>,
     size: impl Fn(&T) -> u64,
     shared: impl Fn(&T) -> Option<S>,
 ) -> VecDeque<Vec<T>> {
     let mut groups: VecDeque<Vec<T>> = VecDeque::new();
     let (mut last, mut bytes) = (None, 0);
-    for thing in things {
-        let own = shared(&thing);
-        bytes += size(&thing);
-        let fits = own.is_some() && own == last && bytes <= TOGETHER_BYTES;
+    for item in items {
+        let own = shared(&item);
+        bytes += size(&item);
+        let fits = own.is_some() && own == last && bytes <= MAX_BATCH_BYTES;
         match groups.back_mut() {
-            Some(group) if fits && group.len() < TOGETHER => group.push(thing),
+            Some(group) if fits && group.len() < MAX_BATCH_STEPS => group.push(item),
             _ => {
-                bytes = size(&thing);
-                groups.push_back(vec![thing]);
+                bytes = size(&item);
+                groups.push_back(vec![item]);
             }
         }
         last = own;
@@ -117,7 +117,7 @@ mod tests {
             vec![3, 4],
         ];
         assert_eq!(groups, expected);
-        let many = in_groups(0..(TOGETHER as u64 + 1), |it| *it, small);
+        let many = in_groups(0..(MAX_BATCH_STEPS as u64 + 1), |it| *it, small);
         assert_eq!(many.len(), 2);
         let heavy = in_groups([SMALL_BYTES; 9], |it| *it, small);
         assert_eq!(heavy.iter().map(Vec::len).collect::<Vec<_>>(), [4, 4, 1]);

@@ -38,10 +38,10 @@ const CATALOGS: [&str; 23] = [
 ];
 
 /// The first user OID. Objects with lower OIDs are built in.
-const FIRST_OF_USERS: u32 = 16384;
+const FIRST_USER_OID: u32 = 16384;
 
 /// The template for new databases.
-const MODEL: &str = "template1";
+const TEMPLATE_DATABASE: &str = "template1";
 
 /// Returns a query for the user objects in the session's database: catalog, OID and position in the
 /// drop order. Omits members of extensions, the schema `public` and temporary tables.
@@ -50,7 +50,7 @@ pub(super) fn objects() -> String {
         .iter()
         .enumerate()
         .map(|(place, catalog)| {
-            format!("SELECT 'pg_catalog.{catalog}'::pg_catalog.regclass AS class, oid, {place} AS place FROM pg_catalog.{catalog} WHERE oid >= {FIRST_OF_USERS}")
+            format!("SELECT 'pg_catalog.{catalog}'::pg_catalog.regclass AS class, oid, {place} AS place FROM pg_catalog.{catalog} WHERE oid >= {FIRST_USER_OID}")
         })
         .collect();
     format!(
@@ -86,8 +86,8 @@ impl Target {
             Err(fault) if !fault.is_retryable() => return Ok(false),
             other => other?,
         };
-        if !objects.is_empty() && database != MODEL {
-            let common = self.names_of_objects(MODEL).await?;
+        if !objects.is_empty() && database != TEMPLATE_DATABASE {
+            let common = self.names_of_objects(TEMPLATE_DATABASE).await?;
             objects.retain(|object| !common.contains(object));
             // A table from the template may have gained rows since.
             return Ok(objects.is_empty() && !self.holds_rows(database).await?);

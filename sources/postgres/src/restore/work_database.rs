@@ -15,7 +15,7 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of tables per query.
-const ASK_BATCH: usize = 500;
+const TABLES_PER_QUERY: usize = 500;
 
 /// A database that is being restored into. An application may be using it.
 #[derive(Debug, Clone)]
@@ -60,7 +60,7 @@ impl WorkDatabase {
             return self.target.hidden_session(&self.database, path).await;
         }
         let session = self.target.session(&self.database).await?;
-        Target::find_as(&session, path).await?;
+        Target::apply_search_path(&session, path).await?;
         Ok(session)
     }
 
@@ -68,7 +68,10 @@ impl WorkDatabase {
     /// database settings that affect query results.
     pub(super) async fn open_to_compute(&self) -> Result<Session, Fault> {
         let session = self.open_as_application().await?;
-        let settings = self.settings.iter().filter(|it| is_of_results(&it.name));
+        let settings = self
+            .settings
+            .iter()
+            .filter(|it| affects_query_results(&it.name));
         for Setting { name, value } in settings {
             let sql = format!(
                 "SELECT pg_catalog.set_config({}, {}, false)",
@@ -172,7 +175,7 @@ impl WorkDatabase {
 
 /// Returns whether a setting can affect query results. Settings of applications and extensions have
 /// a dot in their names.
-fn is_of_results(name: &str) -> bool {
+fn affects_query_results(name: &str) -> bool {
     let name = name.to_lowercase();
     name.contains('.')
         || name.starts_with("lc_")
@@ -198,7 +201,7 @@ pub(super) async fn table_facts(
 ) -> Result<BTreeMap<String, TableFacts>, Fault> {
     let mut facts = BTreeMap::new();
     let names: Vec<String> = tables.iter().map(|name| literal(name)).collect();
-    for batch in names.chunks(ASK_BATCH) {
+    for batch in names.chunks(TABLES_PER_QUERY) {
         let sql = format!(
             "SELECT t.name, pg_catalog.pg_table_size(c.oid), c.relkind IN ('p', 'I'), \
              NOT c.relispartition AND EXISTS (SELECT FROM pg_catalog.pg_inherits AS i WHERE i.inhrelid = c.oid) \

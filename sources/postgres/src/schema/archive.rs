@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const MAGIC: &[u8] = b"PGDMP";
 
 /// The maximum entry count. Limits memory use if the count is corrupt.
-const MOST_ENTRIES: usize = 10_000_000;
+const MAX_ARCHIVE_ENTRIES: usize = 10_000_000;
 
 /// pg_dump's code for the custom format.
 const FORMAT_CUSTOM: u8 = 1;
@@ -154,7 +154,7 @@ impl<'a> ArchiveReader<'a> {
         let count = self.int()?;
         let count = usize::try_from(count)
             .ok()
-            .filter(|count| *count <= MOST_ENTRIES)
+            .filter(|count| *count <= MAX_ARCHIVE_ENTRIES)
             .ok_or_else(|| damaged("an impossible number of entries"))?;
         let mut entries = Vec::new();
         for _ in 0..count {

@@ -8,7 +8,7 @@ use crate::restore::HIDDEN;
 use holdfast_types::{ErrorCode, Fault};
 
 /// The maximum archive size in bytes. A schema of a million objects fits.
-const MOST_ARCHIVE: usize = 1 << 30;
+const MAX_ARCHIVE_BYTES: usize = 1 << 30;
 
 /// Selects the objects to dump and the snapshot to use.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -62,7 +62,7 @@ pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<V
         program = program.arg(format!("--schema={exact}"));
     }
     program
-        .output(MOST_ARCHIVE)
+        .output(MAX_ARCHIVE_BYTES)
         .await
         .map_err(|fault| fault.context("cannot take the schema"))
 }
@@ -80,7 +80,7 @@ pub async fn try_connection(tool: &DumpTool, dsn: &Dsn) -> Result<(), Fault> {
         // were found" before it reads any other schema.
         .arg(format!("--schema=\"{HIDDEN}\""))
         .envs(environment(dsn)?);
-    match program.output(MOST_ARCHIVE).await {
+    match program.output(MAX_ARCHIVE_BYTES).await {
         Err(fault) if !fault.message.contains("schemas") => Err(fault
             .context("pg_dump does not reach the server")
             .hint("pg_dump reads the schema with the same connection string; see \"Connection strings\" in docs/POSTGRES.md")),

@@ -4,11 +4,11 @@ use super::process::Program;
 use crate::identifier::{qualified, quote};
 
 /// The first major version of pg_dump that reads exclusions from a file.
-const READS_FILTERS: u32 = 17;
+const FIRST_VERSION_WITH_FILTERS: u32 = 17;
 
 /// The maximum bytes of names passed as arguments. Linux allows 2 MiB for arguments and environment
 /// together.
-const MOST_ARGUMENTS: usize = 3 << 19;
+const MAX_ARGUMENT_BYTES: usize = 3 << 19;
 
 /// The bytes that an argument needs for its terminator and pointer.
 const ARGUMENT_OVERHEAD: usize = 9;
@@ -38,8 +38,8 @@ impl DumpExclusions {
             let argument = argument(kind, &pattern);
             argument.len() + ARGUMENT_OVERHEAD
         });
-        match bytes.sum::<usize>() > MOST_ARGUMENTS {
-            true => READS_FILTERS,
+        match bytes.sum::<usize>() > MAX_ARGUMENT_BYTES {
+            true => FIRST_VERSION_WITH_FILTERS,
             false => 0,
         }
     }
@@ -50,7 +50,7 @@ impl DumpExclusions {
         let mut filter = String::new();
         for (kind, pattern) in self.patterns() {
             // A filter cannot express a name that contains a carriage return.
-            if major >= READS_FILTERS && !pattern.contains('\r') {
+            if major >= FIRST_VERSION_WITH_FILTERS && !pattern.contains('\r') {
                 let pattern = pattern.replace('\\', "\\\\").replace('\n', "\\n");
                 filter += &format!("exclude {kind} {pattern}\n");
             } else {
@@ -82,6 +82,9 @@ mod tests {
             };
             exclusions.oldest_tool()
         };
-        assert_eq!((of(0), of(10_000), of(100_000)), (0, 0, READS_FILTERS));
+        assert_eq!(
+            (of(0), of(10_000), of(100_000)),
+            (0, 0, FIRST_VERSION_WITH_FILTERS)
+        );
     }
 }

@@ -9,7 +9,8 @@ use crate::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Constructs that PostgreSQL prints without naming their operator.
-const UNNAMED: [&str; 5] = ["DISTINCT FROM", "NULLIF(", "CASE ", "USING (", "ROW("];
+const IMPLICIT_OPERATOR_SYNTAX: [&str; 5] =
+    ["DISTINCT FROM", "NULLIF(", "CASE ", "USING (", "ROW("];
 
 /// The candidate search paths for creating an object, and the data for verifying the result.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -127,14 +128,17 @@ impl Lookups {
 
     /// Returns the lookup for `definition`, which is part of `entry`.
     pub(super) fn lookup(&self, entry: &Entry, definition: &str) -> Lookup {
-        let is_unnamed = UNNAMED.iter().any(|words| definition.contains(words));
+        let is_unnamed = IMPLICIT_OPERATOR_SYNTAX
+            .iter()
+            .any(|words| definition.contains(words));
         let runs = runs_functions(entry);
         let Some(known) = self.objects.as_ref().and_then(|it| it.get(&entry.id)) else {
             // Without user functions, a definition is read as PostgreSQL wrote it. An object that
             // is validated by queries may still run the functions of other indexes.
             let is_checked = runs && !matches!(entry.kind(), Kind::Index | Kind::Constraint);
-            let is_told = self.objects.is_some() || !(runs || self.has_operators && is_unnamed);
-            let (first, other) = match is_checked || !is_told {
+            let uses_are_known =
+                self.objects.is_some() || !(runs || self.has_operators && is_unnamed);
+            let (first, other) = match is_checked || !uses_are_known {
                 true => (Some(self.application.clone()), String::new()),
                 // Definitions run in sessions without a search path. Indexes run with the
                 // application's.

@@ -78,9 +78,9 @@ impl Archive {
         }
         // Nothing depends on these entries, but they describe objects that are included.
         for entry in &self.entries {
-            let speaks = matches!(entry.kind(), Kind::Remark | Kind::Rights)
+            let is_annotation = matches!(entry.kind(), Kind::Remark | Kind::Rights)
                 || entry.label == "SEQUENCE OWNED BY";
-            if speaks && entry.needs.iter().all(|need| own.contains(need)) {
+            if is_annotation && entry.needs.iter().all(|need| own.contains(need)) {
                 own.insert(entry.id);
             }
         }

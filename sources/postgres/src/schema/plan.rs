@@ -16,7 +16,7 @@ pub(crate) const OWN_PUBLICATIONS: &str = "holdfast_";
 
 /// The maximum length of a statement shown for manual repair, in bytes. Longer ones would be
 /// truncated.
-const LONGEST_MEND: usize = 320;
+const MAX_REPAIR_SQL_BYTES: usize = 320;
 
 /// The hint for an object whose definition is too long to show or may contain a password.
 const SEE_BACKUP: &str = "make it with its definition, which SHOW BACKUP SCHEMAS shows";
@@ -85,7 +85,7 @@ impl Step {
         let lines: Vec<&str> = lines.map(str::trim).filter(|it| !it.is_empty()).collect();
         let line = lines.join(" ");
         let may_hold_password = line.to_lowercase().contains("password");
-        match line.len() > LONGEST_MEND || line.contains("--") || may_hold_password {
+        match line.len() > MAX_REPAIR_SQL_BYTES || line.contains("--") || may_hold_password {
             true => SEE_BACKUP.to_owned(),
             false => line,
         }

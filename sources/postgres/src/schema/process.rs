@@ -6,11 +6,11 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
 /// The maximum bytes kept of a program's error output.
-const MOST_ERROR_BYTES: usize = 16 * 1024;
+const MAX_STDERR_BYTES: usize = 16 * 1024;
 
 /// The environment variables that a program inherits. The operator's `PG…` variables must not
 /// affect the dump.
-const PASSED_ON: [&str; 5] = ["PATH", "HOME", "LD_LIBRARY_PATH", "TMPDIR", "SYSTEMROOT"];
+const INHERITED_VARIABLES: [&str; 5] = ["PATH", "HOME", "LD_LIBRARY_PATH", "TMPDIR", "SYSTEMROOT"];
 
 /// A program with its arguments and environment. It is killed when the future that runs it is
 /// dropped.
@@ -66,7 +66,7 @@ impl Program {
         };
         let mut command = Command::new(&self.path);
         command.args(&self.arguments).env_clear();
-        command.envs(PASSED_ON.into_iter().filter_map(|name| {
+        command.envs(INHERITED_VARIABLES.into_iter().filter_map(|name| {
             let value = std::env::var_os(name)?;
             Some((name, value))
         }));
@@ -85,18 +85,18 @@ impl Program {
             return Err(Fault::new(ErrorCode::Internal, "a program without pipes"));
         };
         let (stdin, input) = (child.stdin.take(), self.input.as_bytes());
-        let telling = async {
+        let write_input = async {
             if let Some(mut stdin) = stdin {
                 // If the program exits before reading all its input, it reports the reason itself.
                 let _ = stdin.write_all(input).await;
             }
         };
-        let ((), written, said) = tokio::join!(
-            telling,
+        let ((), written, error_output) = tokio::join!(
+            write_input,
             read_up_to(stdout, limit),
-            read_up_to(stderr, MOST_ERROR_BYTES)
+            read_up_to(stderr, MAX_STDERR_BYTES)
         );
-        let (written, said) = (written.map_err(failed)?, said.map_err(failed)?);
+        let (written, error_output) = (written.map_err(failed)?, error_output.map_err(failed)?);
         if written.len() > limit {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
@@ -107,7 +107,7 @@ impl Program {
         if status.success() {
             return Ok(written);
         }
-        let said = String::from_utf8_lossy(&said);
+        let error_output = String::from_utf8_lossy(&error_output);
         let code = match status.code() {
             Some(_) => ErrorCode::FailedPrecondition,
             // The program was killed, for example by the out-of-memory killer.
@@ -115,7 +115,7 @@ impl Program {
         };
         Err(Fault::new(
             code,
-            format!("{} failed ({status}): {}", self.path, said.trim()),
+            format!("{} failed ({status}): {}", self.path, error_output.trim()),
         ))
     }
 }
@@ -124,8 +124,8 @@ impl Program {
 /// write fails and it exits.
 async fn read_up_to(pipe: impl AsyncRead + Unpin, limit: usize) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
-    pipe.take(most).read_to_end(&mut bytes).await?;
+    let max_bytes = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
+    pipe.take(max_bytes).read_to_end(&mut bytes).await?;
     Ok(bytes)
 }
 

@@ -51,7 +51,7 @@ impl Archive {
                 break;
             }
         }
-        self.refuse_heirs(&chosen, &by_id)?;
+        self.check_parents_chosen(&chosen, &by_id)?;
         let entries = self.entries.iter();
         let entries =
             entries.filter(|entry| kept.contains(&entry.id) || entry.kind() == Kind::Session);
@@ -65,7 +65,7 @@ impl Archive {
 
     /// Rejects a table whose parent is not chosen. Its rows would be visible through the parent
     /// before they are published.
-    fn refuse_heirs(
+    fn check_parents_chosen(
         &self,
         chosen: &BTreeSet<EntryId>,
         by_id: &BTreeMap<EntryId, &Entry>,

@@ -128,11 +128,11 @@ async fn directories(env: &Env, preferred: Option<&str>) -> Vec<String> {
         );
     }
     list.extend(PLAIN.map(str::to_owned));
-    each_once(list)
+    without_duplicates(list)
 }
 
 /// Removes duplicates, so that no program is asked for its version twice.
-fn each_once(list: Vec<String>) -> Vec<String> {
+fn without_duplicates(list: Vec<String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     list.into_iter()
         .filter(|directory| seen.insert(directory.clone()))
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn directories_are_asked_once_in_their_order() {
         let list = ["/b", "/a", "/b", "/c", "/a"].map(str::to_owned);
-        assert_eq!(each_once(list.to_vec()), ["/b", "/a", "/c"]);
+        assert_eq!(without_duplicates(list.to_vec()), ["/b", "/a", "/c"]);
     }
 
     #[tokio::test]

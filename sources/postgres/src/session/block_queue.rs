@@ -196,7 +196,7 @@ impl Splitter {
 
     /// Returns the buffer for the next bytes from the server.
     pub(super) fn room(&mut self) -> &mut [u8] {
-        let wanted = match self.block_queue.lock().mode {
+        let read_size = match self.block_queue.lock().mode {
             RowRoute::Through => READ,
             RowRoute::Queue | RowRoute::Nowhere => READ_ROWS,
         };
@@ -204,8 +204,8 @@ impl Splitter {
         self.input.copy_within(self.start..self.end, 0);
         self.end = self.end.saturating_sub(self.start);
         self.start = 0;
-        if self.input.len() < wanted {
-            let mut larger = vec![0; wanted];
+        if self.input.len() < read_size {
+            let mut larger = vec![0; read_size];
             for (to, from) in larger.iter_mut().zip(&self.input) {
                 *to = *from;
             }
@@ -264,7 +264,7 @@ impl Splitter {
                 Ok(None) => return Poll::Ready(Ok(())),
                 Err(error) => return Poll::Ready(Err(error)),
             };
-            if self.is_full && !self.may_go_on(context) {
+            if self.is_full && !self.has_queue_space(context) {
                 return Poll::Pending;
             }
             if let Err(error) = self.begin(header) {
@@ -335,7 +335,7 @@ impl Splitter {
     }
 
     /// Returns whether the queue has space. If not, the reader wakes the driver when it does.
-    fn may_go_on(&mut self, context: &mut Context<'_>) -> bool {
+    fn has_queue_space(&mut self, context: &mut Context<'_>) -> bool {
         let mut state = self.block_queue.lock();
         self.is_full = state.queued >= QUEUE && state.mode == RowRoute::Queue;
         if self.is_full {

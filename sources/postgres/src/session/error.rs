@@ -68,7 +68,7 @@ pub(crate) fn sql_state(fault: &Fault) -> Option<&str> {
 
 /// Path fragments of the files that hold table rows, the status of the transactions that wrote
 /// them, and the functions that read them.
-const FILES_OF_ROWS: [&str; 5] = [
+const ROW_FILE_PATHS: [&str; 5] = [
     "base/",
     "pg_tblspc/",
     "pg_xact/",
@@ -78,11 +78,11 @@ const FILES_OF_ROWS: [&str; 5] = [
 
 /// Returns whether the server reported a permanent error that is specific to the object being read:
 /// damaged pages or values, a missing file, a revoked privilege or a failing function.
-pub(crate) fn is_lasting(fault: &Fault) -> bool {
+pub(crate) fn is_permanent_read_error(fault: &Fault) -> bool {
     let message = &fault.message;
     match sql_state(fault) {
         Some("58030" | "58P01") => {
-            let is_of_rows = FILES_OF_ROWS.iter().any(|part| message.contains(part));
+            let is_of_rows = ROW_FILE_PATHS.iter().any(|part| message.contains(part));
             is_of_rows && !message.contains("pgsql_tmp")
         }
         Some(state) => {
@@ -246,7 +246,7 @@ mod tests {
     fn what_lasts_is_told_from_what_passes() {
         let lasts = |state: &str, message: &str| {
             let fault = server_fault(&SqlState::from_code(state), message);
-            is_lasting(&fault.context("public.t"))
+            is_permanent_read_error(&fault.context("public.t"))
         };
         for (state, message) in [
             ("XX001", "invalid page in block 3 of relation base/5/16390"),

@@ -5,7 +5,7 @@ use holdfast_types::Fault;
 use super::Session;
 
 /// The maximum number of lock holders to report.
-const NAMED: i64 = 3;
+const MAX_REPORTED_HOLDERS: i64 = 3;
 
 /// If `fault` is a lock timeout, adds the locked relations and their lock holders to it. The
 /// session must not be in a transaction. Holders are looked up afterwards, and may already be gone.
@@ -27,7 +27,7 @@ pub(crate) async fn name_holders(session: &Session, relations: &[u32], fault: Fa
              WHERE l.locktype = 'relation' AND l.granted AND l.relation = ANY ($1) AND l.pid IS DISTINCT FROM pg_catalog.pg_backend_pid()
                AND l.mode IN ('ShareUpdateExclusiveLock', 'ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
              ORDER BY a.xact_start LIMIT $2",
-            &[&relations, &NAMED],
+            &[&relations, &MAX_REPORTED_HOLDERS],
         )
         .await
     else {

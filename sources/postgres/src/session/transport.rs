@@ -206,12 +206,13 @@ impl AsyncRead for Stream {
                 return Poll::Ready(Ok(()));
             }
             ready!(split);
-            let mut room = ReadBuf::new(splitter.room());
-            if let Err(error) = ready!(Pin::new(&mut *socket).poll_read(context, &mut room)) {
+            let mut read_buffer = ReadBuf::new(splitter.room());
+            if let Err(error) = ready!(Pin::new(&mut *socket).poll_read(context, &mut read_buffer))
+            {
                 splitter.over();
                 return Poll::Ready(Err(error));
             }
-            let length = room.filled().len();
+            let length = read_buffer.filled().len();
             splitter.came(length);
             if length == 0 {
                 return Poll::Ready(Ok(()));

@@ -58,7 +58,7 @@ async fn settle(
 
 /// Runs `work`, and after a delay injects a fault repeatedly until it hits something or the work
 /// ends. Returns both results.
-async fn amid<T, F: Future<Output = i64>>(
+async fn run_with_fault<T, F: Future<Output = i64>>(
     work: impl Future<Output = T>,
     after: Duration,
     trouble: impl Fn() -> F,
@@ -148,7 +148,7 @@ async fn connections_that_are_cut_in_the_middle() {
     let backup = job.backup(false);
     let cut = || async { i64::try_from(proxy.cut()).expect("few") };
     let ms = Duration::from_millis;
-    let (outcome, met) = amid(job.member.begin(&backup), ms(15), cut).await;
+    let (outcome, met) = run_with_fault(job.member.begin(&backup), ms(15), cut).await;
     assert!(met > 0);
     passes(outcome.map(drop), "the beginning");
     let relations = job.member.begin(&backup).await.expect("begun");
@@ -156,7 +156,7 @@ async fn connections_that_are_cut_in_the_middle() {
     let layer = SharedLayer::default();
     let keyed = plan.0.first().expect("a relation");
     for after in [5, 200] {
-        let (outcome, met) = amid(read(&job, &layer, keyed), ms(after), cut).await;
+        let (outcome, met) = run_with_fault(read(&job, &layer, keyed), ms(after), cut).await;
         assert!(met > 0, "the read was over before {after} ms");
         passes(outcome, "the read");
     }
@@ -164,7 +164,7 @@ async fn connections_that_are_cut_in_the_middle() {
     server.psql(&database, "UPDATE keyed SET v = 'new' WHERE id % 100 = 0");
     let mut failed = 0;
     for after in [5, 20, 40, 80, 120, 250, 400, 600] {
-        let (outcome, _) = amid(settle(&mut job, &layer, &plan), ms(after), cut).await;
+        let (outcome, _) = run_with_fault(settle(&mut job, &layer, &plan), ms(after), cut).await;
         // Near its end, it no longer needs any connection.
         if outcome.is_err() {
             passes(outcome, &format!("the settling, cut after {after} ms"));
@@ -175,7 +175,7 @@ async fn connections_that_are_cut_in_the_middle() {
     settle(&mut job, &layer, &plan).await.expect("settled");
     job.chain.0.push(layer);
     job.compare(&[&database]).await;
-    let (outcome, _) = amid(job.member.release(job.hold), ms(5), cut).await;
+    let (outcome, _) = run_with_fault(job.member.release(job.hold), ms(5), cut).await;
     // It may already have finished.
     if outcome.is_err() {
         passes(outcome, "the release");
@@ -210,7 +210,8 @@ async fn statements_that_are_cancelled_and_sessions_that_are_ended() {
         }
     };
     for how in ["pg_cancel_backend", "pg_terminate_backend"] {
-        let (outcome, ended) = amid(read(&job, &layer, keyed), ms(200), || end(how)).await;
+        let (outcome, ended) =
+            run_with_fault(read(&job, &layer, keyed), ms(200), || end(how)).await;
         assert!(ended > 0);
         // The server may have sent everything before the cancellation.
         if outcome.is_err() || how == "pg_terminate_backend" {
@@ -222,7 +223,8 @@ async fn statements_that_are_cancelled_and_sessions_that_are_ended() {
     let mut ended_all = 0;
     for (number, how) in (0..5).zip(["pg_cancel_backend", "pg_terminate_backend"].iter().cycle()) {
         let after = 20 + 100 * number;
-        let (outcome, ended) = amid(settle(&mut job, &layer, &plan), ms(after), || end(how)).await;
+        let (outcome, ended) =
+            run_with_fault(settle(&mut job, &layer, &plan), ms(after), || end(how)).await;
         ended_all += ended;
         if ended > 0 && outcome.is_err() {
             passes(outcome, &format!("{how} after {after} ms"));

@@ -176,7 +176,7 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
     let relations = job.member.begin(&job.backup(false)).await.expect("begun");
     let base = relations.iter().filter(|it| !it.settles);
     let reads = futures::future::try_join_all(base.map(|it| read(&job, &it.relation)));
-    let most = std::cell::Cell::new(0);
+    let peak = std::cell::Cell::new(0);
     let watch = async {
         let client = connect(server, "postgres").await;
         // A closed session briefly remains visible as idle.
@@ -189,7 +189,7 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
             assert!(sending <= 2, "{sending} streams");
             // One more session prepares while the others send.
             assert!(busy <= 3, "{busy} sessions");
-            most.set(sending.max(most.get()));
+            peak.set(sending.max(peak.get()));
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -199,7 +199,7 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
         outcome = reads => drop(outcome.expect("read")),
         () = watch => {}
     }
-    assert_eq!(most.get(), 2, "streams");
+    assert_eq!(peak.get(), 2, "streams");
     // Four tables of at least 1.3 MB each.
     let took = (clock.monotonic() - begun).as_millis();
     assert!((900..10_000).contains(&took), "{took} ms");

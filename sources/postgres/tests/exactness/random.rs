@@ -48,12 +48,12 @@ async fn full_incremental_and_history_are_exact_while_writers_run() {
 /// Returns a server of the version in `HOLDFAST_EXACTNESS_VERSION`, or else Debian's.
 fn server() -> &'static Server {
     static OTHER: OnceLock<Server> = OnceLock::new();
-    let Ok(wanted) = std::env::var("HOLDFAST_EXACTNESS_VERSION") else {
+    let Ok(requested) = std::env::var("HOLDFAST_EXACTNESS_VERSION") else {
         return Server::shared();
     };
     let version = Version::ALL
         .into_iter()
-        .find(|it| it.major().to_string() == wanted);
+        .find(|it| it.major().to_string() == requested);
     OTHER.get_or_init(|| Server::start(Options::of(version.expect("14 to 19"))))
 }
 
@@ -158,7 +158,7 @@ async fn vacuum(admin: &Client, sql: &str) {
 }
 
 /// The number of finish attempts after which the tables are locked, so that truncations wait.
-const PATIENCE: u32 = 2;
+const ATTEMPTS_BEFORE_LOCKING: u32 = 2;
 
 /// Finishes the window that begins at `from`. Returns its end, the layer, and the server's state at
 /// that point.
@@ -181,7 +181,7 @@ async fn finish(chain: &Chain, from: Lsn, base: &Base, random: &mut StdRng) -> (
         let name = format!("f{attempt}_{}_{}", from.0, chain.database);
         let slot = Slot::create(chain.server, &chain.database, &name, Life::Temporary).await;
         let client = session(chain.server, &chain.database, Some(&slot.snapshot)).await;
-        if attempt >= PATIENCE {
+        if attempt >= ATTEMPTS_BEFORE_LOCKING {
             let lock = format!(
                 "LOCK TABLE {} IN ACCESS SHARE MODE",
                 TABLES.map(|name| format!("public.{name}")).join(", ")

@@ -74,10 +74,10 @@ async fn copied(session: &Session, sql: &str) -> Vec<u8> {
     chunks.concat()
 }
 
-/// Waits until a query returns `wanted`, letting other tasks run meanwhile.
-async fn eventually(server: &Server, database: &str, sql: &str, wanted: &str) {
+/// Waits until a query returns `expected`, letting other tasks run meanwhile.
+async fn eventually(server: &Server, database: &str, sql: &str, expected: &str) {
     for _ in 0..400 {
-        if server.psql(database, sql) == wanted {
+        if server.psql(database, sql) == expected {
             return;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -106,7 +106,7 @@ struct Moment {
 }
 
 /// Name fragments of the objects whose changes in a window the log does not record.
-type Untold = BTreeSet<&'static str>;
+type UnloggedChanges = BTreeSet<&'static str>;
 
 struct World {
     server: Server,
@@ -194,7 +194,7 @@ impl World {
     }
 
     /// Makes a change, and returns the objects for which the log does not record it.
-    fn step(&mut self, is_untold: bool) -> &'static [&'static str] {
+    fn step(&mut self, is_unlogged: bool) -> &'static [&'static str] {
         self.number += 1;
         let number = self.number.to_string();
         let databases = self.databases();
@@ -202,7 +202,7 @@ impl World {
             .choose(&mut self.random)
             .expect("one stays")
             .clone();
-        if !is_untold {
+        if !is_unlogged {
             let sql = LOGGED
                 .choose(&mut self.random)
                 .expect("some")
@@ -257,9 +257,9 @@ impl World {
         self.make_database();
         let mut store = Store::default();
         self.back_up(&mut store, false).await;
-        let mut windows: Vec<(Vec<Moment>, Untold)> = Vec::new();
+        let mut windows: Vec<(Vec<Moment>, UnloggedChanges)> = Vec::new();
         for _ in 0..LAYERS {
-            let (mut moments, mut untold) = (Vec::new(), Untold::new());
+            let (mut moments, mut untold) = (Vec::new(), UnloggedChanges::new());
             // Every third window has no unlogged change. Most of the others have one.
             let count = [0, 0, 1, 1, 1, 2]
                 .choose(&mut self.random)
@@ -270,8 +270,8 @@ impl World {
             let mut instants: Vec<usize> = (0..STEPS).collect();
             instants.shuffle(&mut self.random);
             instants.truncate(INSTANTS);
-            for (number, is_untold) in steps.into_iter().enumerate() {
-                untold.extend(self.step(is_untold));
+            for (number, is_unlogged) in steps.into_iter().enumerate() {
+                untold.extend(self.step(is_unlogged));
                 if instants.contains(&number) {
                     moments.push(self.moment());
                 }
@@ -323,7 +323,12 @@ impl World {
     }
 
     /// Restores everything, and returns whether that was possible.
-    async fn restore_all(&mut self, layers: &Store, moment: &Moment, untold: &Untold) -> bool {
+    async fn restore_all(
+        &mut self,
+        layers: &Store,
+        moment: &Moment,
+        untold: &UnloggedChanges,
+    ) -> bool {
         let new = |old: &str| format!("then_{old}");
         let restore = self.restore_of(Target::Source, moment, new);
         let at = moment.at;
@@ -361,9 +366,9 @@ impl World {
                 let (_, named) = fault.message.split_once("were then: ").expect("names");
                 for object in named.split("), ") {
                     let is_loose = object.contains("public.loose");
-                    let is_untold = untold.iter().any(|name| object.contains(name));
+                    let is_unlogged = untold.iter().any(|name| object.contains(name));
                     assert!(
-                        is_loose || is_untold,
+                        is_loose || is_unlogged,
                         "as of {at}: {object} is refused, and only {untold:?} changed: {fault:?}"
                     );
                 }
@@ -373,7 +378,7 @@ impl World {
     }
 
     /// Restores the tables that had only logged changes, which is always possible.
-    async fn restore_tables(&mut self, layers: &Store, moment: &Moment, untold: &Untold) {
+    async fn restore_tables(&mut self, layers: &Store, moment: &Moment, untold: &UnloggedChanges) {
         let Some((old, (rows, _))) = moment.databases.first_key_value() else {
             return;
         };

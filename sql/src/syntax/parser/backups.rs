@@ -192,7 +192,7 @@ impl Parser<'_> {
         }
         let subdir = self.text("a subdirectory, or LATEST")?;
         if self.word("IN") {
-            return Ok(latest_is_one(subdir));
+            return Ok(normalise_latest(subdir));
         }
         let is_uri = match &subdir {
             Str::Literal(text) => text.contains("://"),
@@ -376,7 +376,7 @@ impl Parser<'_> {
 
     /// Parses the rest of ALTER BACKUP.
     pub(super) fn alter_backup(&mut self) -> ParseResult<Statement> {
-        let subdir = latest_is_one(self.text("a subdirectory, or LATEST")?);
+        let subdir = normalise_latest(self.text("a subdirectory, or LATEST")?);
         let collection = match self.word("IN") {
             true => Some(self.text("a URI")?),
             false => None,
@@ -397,7 +397,7 @@ impl Parser<'_> {
 }
 
 /// Normalises the case of `LATEST`.
-fn latest_is_one(subdir: Str) -> Str {
+fn normalise_latest(subdir: Str) -> Str {
     match subdir {
         Str::Literal(text) if text.eq_ignore_ascii_case("latest") => {
             Str::Literal("latest".to_owned())

@@ -24,13 +24,13 @@ pub(crate) async fn definitions(
     ))
 }
 
-/// Encodes as many leading definitions as fit into about `most` bytes.
-fn listed(objects: Vec<ObjectDefinition>, most: usize) -> Bytes {
+/// Encodes as many leading definitions as fit into about `max_bytes` bytes.
+fn listed(objects: Vec<ObjectDefinition>, max_bytes: usize) -> Bytes {
     let count = objects.len();
-    let mut room = most;
+    let mut remaining = max_bytes;
     let fits = |object: &ObjectDefinition| {
-        let rest = room.checked_sub(to_json(object).len() + 1);
-        room = rest.unwrap_or_default();
+        let rest = remaining.checked_sub(to_json(object).len() + 1);
+        remaining = rest.unwrap_or_default();
         rest.is_some()
     };
     let objects: Vec<_> = objects.into_iter().take_while(fits).collect();

@@ -8,7 +8,7 @@ use holdfast_types::Fault;
 use std::task::Poll;
 
 use super::misused;
-use crate::bounds::LOGGED_OBJECT_MOST;
+use crate::bounds::MAX_LOGGED_OBJECT_BYTES;
 
 /// The data written to an object so far.
 struct Contents<W> {
@@ -20,7 +20,7 @@ struct Contents<W> {
 impl<W> Contents<W> {
     fn take(&mut self, chunk: Bytes) -> Result<(), Fault> {
         self.stored = self.stored.saturating_add(chunk.len() as u64);
-        if self.stored > LOGGED_OBJECT_MOST {
+        if self.stored > MAX_LOGGED_OBJECT_BYTES {
             return Err(misused(
                 "does not end an object that is larger than any part",
             ));

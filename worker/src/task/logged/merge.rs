@@ -41,7 +41,7 @@ impl ObjectMerge {
         range: KeyRange,
         gate: Gate,
     ) -> Result<Self, Fault> {
-        let looking = stream::iter(objects).map(|object| {
+        let key_lookups = stream::iter(objects).map(|object| {
             let (path, gate) = (&path, &gate);
             async move {
                 gate.check()?;
@@ -49,9 +49,9 @@ impl ObjectMerge {
                 Ok::<_, Fault>((keys, object))
             }
         });
-        let mut looking = looking.buffered(KEYS_AHEAD);
+        let mut key_lookups = key_lookups.buffered(KEYS_AHEAD);
         let mut keyed = Vec::new();
-        while let Some((keys, object)) = looking.next().await.transpose()? {
+        while let Some((keys, object)) = key_lookups.next().await.transpose()? {
             if let Some((first, last)) = keys {
                 let before = !range.end.is_empty() && first >= range.end;
                 if !before && last >= range.start {
@@ -59,7 +59,7 @@ impl ObjectMerge {
                 }
             }
         }
-        drop(looking);
+        drop(key_lookups);
         keyed.sort_by(|left, right| left.0.cmp(&right.0));
         let mut runs: Vec<(bytes::Bytes, ObjectRun)> = Vec::new();
         for (first, last, object) in keyed {

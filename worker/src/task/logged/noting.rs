@@ -9,11 +9,11 @@ use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 
 /// The polling interval for notes. If a worker dies, the notes since the last poll are lost.
-const TOLD_EVERY: Duration = Duration::from_secs(2);
+const NOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The maximum length of a note in bytes, which is as much as a job stores. Statements can be long,
 /// and the leader refuses a report of more than 1 MiB, which ends the task.
-const LONGEST: usize = 600;
+const MAX_NOTE_BYTES: usize = 600;
 
 /// Reports the notes added since the last call. No other report of the task may be in flight.
 pub(super) async fn tell(context: &TaskContext, notes: &Notes) -> Result<(), Halt> {
@@ -31,7 +31,7 @@ fn report_of(noted: Vec<Note>) -> LeaseReportBody {
         let (mut text, is_problem) = (note.text, note.is_problem);
         // Log at debug level only, because notes are shown with the job.
         tracing::debug!(note = text, is_problem, "noted");
-        text.truncate(text.floor_char_boundary(LONGEST));
+        text.truncate(text.floor_char_boundary(MAX_NOTE_BYTES));
         match is_problem {
             true => problems.push(text),
             false => notes.push(text),
@@ -50,7 +50,7 @@ pub(super) async fn noting<T>(
 ) -> Result<T, Halt> {
     let mut work = pin!(work);
     loop {
-        match tokio::time::timeout(TOLD_EVERY, &mut work).await {
+        match tokio::time::timeout(NOTE_POLL_INTERVAL, &mut work).await {
             Ok(Ok(done)) => return tell(context, notes).await.map(|()| done),
             Ok(Err(Halt::Failed(fault))) => {
                 tell(context, notes).await?;

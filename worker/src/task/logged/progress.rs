@@ -37,11 +37,11 @@ impl SpanFailure {
         if let Some(halt) = &*self.lock() {
             return Err(told(halt));
         }
-        let refusal = match is_busy {
+        let admission = match is_busy {
             true => Err(misused("goes on after a call that it gave up")),
             false => context.shared.gate.check(),
         };
-        refusal.map_err(|fault| self.halted(fault.into()))
+        admission.map_err(|fault| self.halted(fault.into()))
     }
 
     /// Records why the span cannot continue, and returns the error for the source.

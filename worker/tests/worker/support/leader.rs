@@ -154,7 +154,7 @@ impl Conversation {
     }
 
     /// Stops acknowledging heartbeats.
-    pub(crate) fn turn_deaf(&self) {
+    pub(crate) fn ignore_heartbeats(&self) {
         self.deaf.store(true, Ordering::SeqCst);
     }
 

@@ -15,7 +15,7 @@ use super::figures::Sample;
 use super::processor;
 
 /// The interval between samples of a program's memory.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const MEMORY_SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 /// How long after its client exits a session may take to end and have its times added to the
 /// postmaster's.
 const SESSION_ENDS_WITHIN: Duration = Duration::from_millis(300);
@@ -130,16 +130,16 @@ impl RunningProgram {
         if output.status.success() {
             return Ok(output);
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        let said: Vec<&str> = said.lines().rev().take(SHOWN_LINES).collect();
-        let said: Vec<&str> = said.into_iter().rev().collect();
+        let stderr_tail = String::from_utf8_lossy(&output.stderr);
+        let stderr_tail: Vec<&str> = stderr_tail.lines().rev().take(SHOWN_LINES).collect();
+        let stderr_tail: Vec<&str> = stderr_tail.into_iter().rev().collect();
         Err(Fault::new(
             ErrorCode::Internal,
             format!(
                 "{} failed ({}): {}",
                 self.name,
                 output.status,
-                said.join("; ")
+                stderr_tail.join("; ")
             ),
         ))
     }
@@ -176,7 +176,7 @@ impl Meter {
                     done?;
                     break;
                 }
-                () = tokio::time::sleep(LOOK_AGAIN) => {}
+                () = tokio::time::sleep(MEMORY_SAMPLE_INTERVAL) => {}
             }
         }
         let seconds = (self.env.clock.monotonic() - started).as_secs_f64();

@@ -11,7 +11,7 @@ use crate::server_address::ServerAddress;
 /// The name prefix of the benchmark's databases.
 const PREFIX: &str = "holdfast_bench";
 /// The number of attempts to find the server's processes. A process may exit while it is inspected.
-const LOOKS: usize = 3;
+const POSTMASTER_LOOKUP_ATTEMPTS: usize = 3;
 
 /// The server that is measured.
 #[derive(Debug)]
@@ -110,7 +110,7 @@ impl Server {
     /// Returns the postmaster's pid, if the server is on this machine.
     pub(super) async fn postmaster(&self) -> Result<Option<u32>, Fault> {
         let processes = "SELECT pid FROM pg_stat_activity WHERE pid <> pg_backend_pid()".to_owned();
-        for _ in 0..LOOKS {
+        for _ in 0..POSTMASTER_LOOKUP_ATTEMPTS {
             let answer = self.ask(None, std::slice::from_ref(&processes)).await?;
             let sessions: Vec<u32> = answer
                 .lines()

@@ -17,14 +17,14 @@ use crate::session::Session;
 use crate::text_row::run;
 
 /// The minimum number of base objects per span, so that a span is worth a lease.
-const LEAST_OBJECTS: usize = 2;
+const MIN_OBJECTS_PER_SPAN: usize = 2;
 
 /// The maximum number of base objects per span, so that workers can share a table.
-const MOST_OBJECTS: usize = 8;
+const MAX_OBJECTS_PER_SPAN: usize = 8;
 
 /// The target number of spans for a small database, so that no stream idles for long while the last
 /// ones are loaded.
-const LEAST_SPANS: usize = 16;
+const MIN_SPANS_PER_DATABASE: usize = 16;
 
 /// The assumed size of a base object whose size is unknown, in bytes.
 const OBJECT_BYTES: u64 = 64 << 20;
@@ -173,7 +173,7 @@ async fn cut_all(
 
 /// Returns the number of base objects per span, given the total number.
 fn objects_per_span(objects: usize) -> usize {
-    (objects / LEAST_SPANS).clamp(LEAST_OBJECTS, MOST_OBJECTS)
+    (objects / MIN_SPANS_PER_DATABASE).clamp(MIN_OBJECTS_PER_SPAN, MAX_OBJECTS_PER_SPAN)
 }
 
 /// Splits a relation with `objects` base objects into spans of `per_span` objects.

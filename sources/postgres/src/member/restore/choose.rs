@@ -25,8 +25,9 @@ pub(super) fn choose(
         .filter_map(|(oid, chain)| Some((*oid, chain.last()?)))
         .collect();
     let named = |name: &DatabaseName| {
-        let is_it = |(_, layer): &&(Oid, &LayerCatalog)| layer.catalog.facts.name == name.as_str();
-        all.iter().find(is_it).copied().ok_or_else(|| {
+        let is_match =
+            |(_, layer): &&(Oid, &LayerCatalog)| layer.catalog.facts.name == name.as_str();
+        all.iter().find(is_match).copied().ok_or_else(|| {
             Fault::new(
                 ErrorCode::NotFound,
                 format!(
@@ -97,22 +98,22 @@ fn choose_tables<'a>(
     let mut taken: BTreeSet<(Oid, Oid)> = BTreeSet::new();
     let names: BTreeSet<&TableName> = names.iter().collect();
     let mut databases: BTreeMap<Oid, Names<'a>> = BTreeMap::new();
-    for wanted in &names {
-        let (oid, layer) = named(&wanted.database)?;
+    for requested in &names {
+        let (oid, layer) = named(&requested.database)?;
         let known = databases.entry(oid).or_insert_with(|| Names::new(layer));
         let is_covered = |entry: &&RelationEntry| {
-            is_table(entry) && wanted.covers(&name_of(&wanted.database, entry))
+            is_table(entry) && requested.covers(&name_of(&requested.database, entry))
         };
-        let mut found: Vec<&RelationEntry> = match wanted.is_pattern() {
+        let mut found: Vec<&RelationEntry> = match requested.is_pattern() {
             true => (layer.catalog.relations.iter().filter(is_covered)).collect(),
-            false => (known.relations.get(&wanted.table).cloned()).unwrap_or_default(),
+            false => (known.relations.get(&requested.table).cloned()).unwrap_or_default(),
         };
         if found.is_empty() {
             return Err(Fault::new(
                 ErrorCode::NotFound,
                 format!(
                     "the backup has no table {}",
-                    wanted.to_string().escape_debug()
+                    requested.to_string().escape_debug()
                 ),
             )
             .hint(
@@ -121,18 +122,18 @@ fn choose_tables<'a>(
         }
         let is_excluded = |entry: &&RelationEntry| {
             let Layout { schema, name, .. } = &entry.layout;
-            exclude.has_database(&wanted.database)
-                || exclude.has_table(&wanted.database, schema, name)
+            exclude.has_database(&requested.database)
+                || exclude.has_table(&requested.database, schema, name)
         };
         found.retain(|entry| !is_excluded(entry));
         for entry in &found {
             // A pattern may match a table that is also named explicitly.
             if taken.insert((oid, entry.layout.oid)) {
-                let (database, staged) = place_table(restore, &wanted.database, entry)?;
+                let (database, staged) = place_table(restore, &requested.database, entry)?;
                 groups.entry((oid, database)).or_default().push(staged);
             }
         }
-        if wanted.is_pattern() {
+        if requested.is_pattern() {
             continue;
         }
         // A partitioned table includes its partitions, which are separate tables.
@@ -141,9 +142,9 @@ fn choose_tables<'a>(
             check_partitions(layer, parent, &unread, &exclude)?;
             let partitions = known.partitions.of(parent.layout.oid);
             for entry in partitions.into_iter().filter(|it| !is_excluded(it)) {
-                let name = name_of(&wanted.database, entry);
+                let name = name_of(&requested.database, entry);
                 if !names.contains(&name) && taken.insert((oid, entry.layout.oid)) {
-                    let (database, parent) = place_table(restore, &wanted.database, parent)?;
+                    let (database, parent) = place_table(restore, &requested.database, parent)?;
                     let staged = beside_parent(&entry.layout, &parent);
                     groups.entry((oid, database)).or_default().push(staged);
                 }

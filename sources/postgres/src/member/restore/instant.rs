@@ -62,7 +62,7 @@ impl InstantPosition {
             )));
         }
         let before = before(layers)?;
-        let is_still = stood_still(&before.catalog, catalog);
+        let is_still = has_no_commits_between(&before.catalog, catalog);
         Ok(match seen_after(as_of, &before.catalog) {
             None if is_still => Self::End,
             _ => Self::Inside(upto),
@@ -79,7 +79,7 @@ pub(super) fn before(layers: &[LayerCatalog]) -> Result<&LayerCatalog, Fault> {
 }
 
 /// Whether nothing was committed on the whole server between the ends of two layers.
-fn stood_still(before: &DatabaseCatalog, now: &DatabaseCatalog) -> bool {
+fn has_no_commits_between(before: &DatabaseCatalog, now: &DatabaseCatalog) -> bool {
     let snapshot = |catalog: &DatabaseCatalog| {
         let definitions = catalog.definitions.as_ref();
         definitions.map(|it| it.snapshot.clone())

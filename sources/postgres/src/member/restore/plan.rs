@@ -151,7 +151,7 @@ impl Restorer {
                     options: &definitions.options,
                     target,
                 };
-                let findings = match new.look_for_place(maintenance).await {
+                let findings = match new.check_destination(maintenance).await {
                     Ok(special) => database.findings(&self.target, special).await?,
                     Err(fault) => {
                         let taken = Finding::of_fault(object(selected), fault)?;

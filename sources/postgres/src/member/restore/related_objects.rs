@@ -31,7 +31,7 @@ const KEYS: usize = 50;
 const NAMED: usize = 10;
 
 /// The maximum number of renamed tables for which next steps are suggested.
-const BESIDE: usize = 3;
+const MAX_TABLES_WITH_NEXT_STEPS: usize = 3;
 
 /// The maximum length of a note that a job stores untruncated, in bytes. A truncated statement must
 /// not be shown.
@@ -117,7 +117,7 @@ impl RelatedObjects {
                 .collect(),
             keys: keys.collect(),
             others: others(definitions, &ids, &schemas),
-            renamed: renamed.take(BESIDE).cloned().collect(),
+            renamed: renamed.take(MAX_TABLES_WITH_NEXT_STEPS).cloned().collect(),
         })
     }
 
@@ -184,17 +184,17 @@ impl Restorer {
         restore: &LoggedRestore,
         database: &SelectedDatabase,
         tables: &TableRestore,
-        mut around: RelatedObjects,
+        mut related: RelatedObjects,
     ) -> Result<(), Fault> {
         let session = self.target.session(&database.name).await?;
         let there = "SELECT nspname FROM pg_catalog.pg_namespace";
         for row in ask(&session, CONTEXT, there).await? {
-            around.schemas.remove(&row.text(0));
+            related.schemas.remove(&row.text(0));
         }
-        let are_as_they_were = tables.publish_into(&around.schemas).await?;
+        let are_as_they_were = tables.publish_into(&related.schemas).await?;
         // The tables are published, so an error about related objects must not fail the job.
-        let telling = around.tell(&session, restore, are_as_they_were);
-        if let Err(fault) = Box::pin(telling).await {
+        let reporting = related.tell(&session, restore, are_as_they_were);
+        if let Err(fault) = Box::pin(reporting).await {
             restore.notes.add(fault.to_string());
         }
         Ok(())
@@ -352,8 +352,8 @@ fn schema_statements(
         .find(|it| it.kind() == Kind::Schema && it.name == schema)?
         .id;
     let own = entries.iter().filter(|it| {
-        let speaks = matches!(it.kind(), Kind::Rights | Kind::Remark);
-        it.id == id || speaks && it.needs.contains(&id)
+        let is_annotation = matches!(it.kind(), Kind::Rights | Kind::Remark);
+        it.id == id || is_annotation && it.needs.contains(&id)
     });
     let mut own = only(own);
     limit_rights(&mut own, restore.options.grants, exists);

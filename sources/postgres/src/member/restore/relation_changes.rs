@@ -147,13 +147,15 @@ impl RelationChanges {
         for range in rows {
             let row = parse(bytes, range, columns)?;
             let key = Key::of(&row, &self.layout.key)?;
-            let heir = match &self.origins {
+            let incomplete = match &self.origins {
                 Some(origins) => origins.find(self.layout.oid, &key)?,
                 None => None,
             };
-            match heir {
-                Some(Op::Put { row: heir, .. }) => {
-                    let row = heir.filled_from(&row)?;
+            match incomplete {
+                Some(Op::Put {
+                    row: incomplete, ..
+                }) => {
+                    let row = incomplete.filled_from(&row)?;
                     forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
                     kept.put(row.bytes());
                 }

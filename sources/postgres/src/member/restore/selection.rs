@@ -224,7 +224,9 @@ impl Selection {
         if restore.target == Target::Source
             && databases.iter().any(|selected| selected.upto.is_some())
         {
-            unknown.look_at_source(&databases, layer_reader).await?;
+            unknown
+                .check_source_objects(&databases, layer_reader)
+                .await?;
         }
         unknown.refuse(restore.as_of)?;
         databases
@@ -236,13 +238,13 @@ impl Selection {
 
 /// Copies the layers of an already selected database, for another destination.
 fn again(others: &[SelectedDatabase], database: Oid) -> Result<Vec<LayerCatalog>, Fault> {
-    let is_it = |selected: &&SelectedDatabase| {
+    let is_match = |selected: &&SelectedDatabase| {
         selected
             .layers
             .last()
             .is_some_and(|layer| layer.catalog.database == database)
     };
-    let selected = others.iter().find(is_it);
+    let selected = others.iter().find(is_match);
     let selected = selected.ok_or_else(|| broken("it has no layer"))?;
     Ok(selected
         .layers

@@ -36,10 +36,10 @@ const SMALL_BYTES: u64 = 1 << 20;
 
 /// The maximum number of spans. It is high enough that no stream idles for long while the last ones
 /// are loaded.
-const MOST_SPANS: usize = 16;
+const MAX_GROUP_SPANS: usize = 16;
 
 /// The assumed size of a table whose size is unknown, so that every group has a weight.
-const LEAST_WEIGHT: u64 = 1 << 10;
+const MIN_WEIGHT_BYTES: u64 = 1 << 10;
 
 /// Tables that are loaded together, sorted by OID.
 pub(super) struct LoadGroup<'a> {
@@ -111,7 +111,9 @@ impl SelectedDatabase {
         let mut bytes = match &relation.base {
             Base::Nothing => 0,
             Base::Named(_, names) if names.is_empty() => 0,
-            Base::Shared(place, _) => entry(*place)?.sum.map_or(LEAST_WEIGHT, |sum| sum.bytes.0),
+            Base::Shared(place, _) => entry(*place)?
+                .sum
+                .map_or(MIN_WEIGHT_BYTES, |sum| sum.bytes.0),
             Base::Named(..) | Base::Spans(_) | Base::Before => return None,
         };
         for place in &relation.changes {
@@ -141,8 +143,9 @@ impl SelectedDatabase {
         if groups.is_empty() {
             return Ok(None);
         }
-        let chunks: Vec<&[LoadGroup<'_>]> =
-            groups.chunks(groups.len().div_ceil(MOST_SPANS)).collect();
+        let chunks: Vec<&[LoadGroup<'_>]> = groups
+            .chunks(groups.len().div_ceil(MAX_GROUP_SPANS))
+            .collect();
         let bound = |number: usize| match (number, chunks.get(number)) {
             (1.., Some([first, ..])) => first.bound(),
             _ => Bytes::new(),
@@ -153,7 +156,7 @@ impl SelectedDatabase {
                 end: bound(number + 1),
             };
             let bytes: u64 = groups.iter().map(|group| group.bytes).sum();
-            (range, ByteCount(bytes.max(LEAST_WEIGHT)))
+            (range, ByteCount(bytes.max(MIN_WEIGHT_BYTES)))
         });
         Ok(Some(LoggedRelation {
             spans: spans.collect(),
@@ -172,8 +175,8 @@ impl SelectedDatabase {
 impl Selection {
     /// Returns the database whose groups `relation` stands for, if any.
     pub(super) fn of_groups(&self, relation: &Relation) -> Option<&SelectedDatabase> {
-        let is_it = |selected: &&SelectedDatabase| selected.groups_id() == Ok(relation.id);
-        self.databases.iter().find(is_it)
+        let is_match = |selected: &&SelectedDatabase| selected.groups_id() == Ok(relation.id);
+        self.databases.iter().find(is_match)
     }
 }
 

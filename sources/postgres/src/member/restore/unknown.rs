@@ -178,7 +178,7 @@ impl UnknownObjects {
 
     /// Checks for databases that the newest layer no longer has, and for changed roles and
     /// tablespaces.
-    pub(super) async fn look_at_source(
+    pub(super) async fn check_source_objects(
         &mut self,
         databases: &[SelectedDatabase],
         layer_reader: &dyn LayerReader,

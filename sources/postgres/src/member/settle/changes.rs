@@ -28,7 +28,7 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// The maximum number of reads per window. Each decodes from the slot's restart position, and the
 /// server keeps its result in temporary files.
-const READINGS: u64 = 8;
+const MAX_WINDOW_READS: u64 = 8;
 
 /// The number of commit times per object.
 const TIMES_PER_OBJECT: usize = 1 << 19;
@@ -119,7 +119,7 @@ impl ChangeCollector {
         wait_until_flushed(session, upto).await?;
         let bytes = upto.since(self.upto);
         self.steps.begin("reading the log", 0, bytes);
-        let step = CHUNK.max(upto.since(self.upto) / READINGS);
+        let step = CHUNK.max(upto.since(self.upto) / MAX_WINDOW_READS);
         while self.upto < upto {
             let window = self.upto..self.upto.plus(step).min(upto);
             let request = WindowRequest {
@@ -269,16 +269,16 @@ impl SettleContext<'_> {
             .iter()
             .map(|(oid, planned)| (*oid, Arc::clone(&planned.layout)))
             .collect();
-        let at_f: BTreeMap<Oid, SnapshotRelation> = view
+        let in_snapshot: BTreeMap<Oid, SnapshotRelation> = view
             .relations
             .iter()
             .filter_map(|layout| {
                 let seen = view.stamps.relations.get(&layout.oid)?;
-                let at_f = SnapshotRelation {
+                let in_snapshot = SnapshotRelation {
                     layout: Arc::clone(layout),
                     file_node_xid: seen.file_node_xid,
                 };
-                Some((layout.oid, at_f))
+                Some((layout.oid, in_snapshot))
             })
             .collect();
         let is_published = view.stamps.publication == Some(log.publication);
@@ -293,7 +293,7 @@ impl SettleContext<'_> {
             })
             .map(|(oid, _)| *oid)
             .collect();
-        let mut replaced = replaced(&layouts, &at_f, &folded, &changed);
+        let mut replaced = replaced(&layouts, &in_snapshot, &folded, &changed);
         replaced.extend(
             self.window
                 .planned
@@ -305,9 +305,9 @@ impl SettleContext<'_> {
                 })
                 .map(|(oid, _)| *oid),
         );
-        let now: BTreeMap<Oid, Arc<Layout>> = at_f
+        let now: BTreeMap<Oid, Arc<Layout>> = in_snapshot
             .into_iter()
-            .map(|(oid, at_f)| (oid, at_f.layout))
+            .map(|(oid, in_snapshot)| (oid, in_snapshot.layout))
             .collect();
         let env = &self.member.env;
         let session = self.member.data(&self.plan.name).await?;

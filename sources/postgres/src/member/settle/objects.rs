@@ -69,7 +69,7 @@ pub(super) async fn large_objects(
                 // Force an index scan, so that each object reads only its own pages.
                 session.execute("SET LOCAL enable_seqscan = off").await?;
                 let failed = unreadable(&session, by_pages, &page).await?;
-                tell_unreadable(settling, &failed)?;
+                report_unreadable_objects(settling, &failed)?;
                 page.retain(|object| !failed.contains_key(&object.oid));
                 write(
                     &session,
@@ -164,7 +164,7 @@ async fn unreadable(
     Ok(failed)
 }
 
-fn tell_unreadable(
+fn report_unreadable_objects(
     settling: &SettleContext<'_>,
     failed: &BTreeMap<Oid, Fault>,
 ) -> Result<(), Fault> {

@@ -213,10 +213,10 @@ impl SmallCopies {
 impl SmallCopy {
     /// Whether the copy's layout matches the final snapshot's. The file may differ, because the
     /// layout may predate the snapshot.
-    fn is_of(&self, at_f: &Arc<Layout>) -> bool {
-        let file_node = at_f.file_node;
-        Arc::ptr_eq(&self.layout, at_f)
-            || **at_f
+    fn is_of(&self, in_snapshot: &Arc<Layout>) -> bool {
+        let file_node = in_snapshot.file_node;
+        Arc::ptr_eq(&self.layout, in_snapshot)
+            || **in_snapshot
                 == Layout {
                     file_node,
                     ..Layout::clone(&self.layout)

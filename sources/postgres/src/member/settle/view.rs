@@ -193,7 +193,7 @@ pub(super) fn misses_object(fault: &Fault) -> bool {
 /// were dropped after the snapshot. It also fails on locks, cancellations, lost connections, and a
 /// server or worker that is out of memory or disk space.
 async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
-    const PASSING: [&str; 11] = [
+    const TRANSIENT_MESSAGES: [&str; 11] = [
         "out of memory",
         "out of shared memory",
         "No space left on device",
@@ -213,8 +213,10 @@ async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
     {
         return Ok(ErrorCode::HistoryGone);
     }
-    let is_passing = PASSING.iter().any(|sign| fault.message.contains(sign));
-    Ok(match is_passing {
+    let is_transient = TRANSIENT_MESSAGES
+        .iter()
+        .any(|sign| fault.message.contains(sign));
+    Ok(match is_transient {
         true => ErrorCode::Unavailable,
         false => fault.code,
     })

@@ -76,7 +76,7 @@ pub(super) async fn copy_all(
 ) -> Result<u64, Fault> {
     let pieces = pieces(catalog, view, &settling.bad_pages);
     let count = pieces.len();
-    let bytes = pieces.iter().map(|piece| piece.bytes).sum();
+    let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
     (settling.backup.steps).begin("copying relations whole", count as u64, bytes);
     let more = (settling.member.throttle).idle_streams(MORE_STREAMS.min(count.saturating_sub(1)));
     let mut idle = Vec::new();
@@ -93,12 +93,12 @@ pub(super) async fn copy_all(
         snapshot: Mutex::new(held.id()?.to_owned()),
     };
     let mut copying = stream::iter(pieces)
-        .map(|piece| pool.copy(piece))
+        .map(|relation_part| pool.copy(relation_part))
         .buffer_unordered(at_once);
     let mut copied: BTreeMap<(usize, usize), CopiedPart> = BTreeMap::new();
     while let Some((place, part)) = copying.try_next().await? {
         copied.insert(place, part);
-        settling.see_to_budget().await?;
+        settling.check_wal_budget().await?;
         held.keep(&settling.member.env, &settling.dsn).await?;
         held.id()?.clone_into(&mut lock(&pool.snapshot));
     }
@@ -159,10 +159,13 @@ fn pieces(
 
 impl CopyPool<'_> {
     /// Copies a part. The result is empty if the relation cannot be read.
-    async fn copy(&self, piece: RelationPart) -> Result<((usize, usize), CopiedPart), Fault> {
+    async fn copy(
+        &self,
+        relation_part: RelationPart,
+    ) -> Result<((usize, usize), CopiedPart), Fault> {
         let settling = self.settling;
-        if settling.unread().contains_key(&piece.layout.oid) {
-            return Ok((piece.place, CopiedPart::default()));
+        if settling.unread().contains_key(&relation_part.layout.oid) {
+            return Ok((relation_part.place, CopiedPart::default()));
         }
         let copy_stream = lock(&self.idle).pop();
         let mut copy_stream = copy_stream.ok_or_else(|| {
@@ -175,13 +178,13 @@ impl CopyPool<'_> {
             Some(session) => session,
             None => settling.member.data(&settling.plan.name).await?,
         };
-        let (steps, name) = (&settling.backup.steps, piece.name());
+        let (steps, name) = (&settling.backup.steps, relation_part.name());
         steps.started(&name);
         // Each part has its own transaction, so a relation is only locked while it is read.
         let snapshot = lock(&self.snapshot).clone();
         import(&session, &snapshot).await?;
         let copied = match self
-            .read(&piece, session, copy_stream.layer_writer.as_mut())
+            .read(&relation_part, session, copy_stream.layer_writer.as_mut())
             .await
         {
             Ok((session, copied)) => {
@@ -190,26 +193,26 @@ impl CopyPool<'_> {
                 copied
             }
             Err(fault) => {
-                let page = piece.range.map_or(0, |range| range.start);
-                settling.leave_out(&piece.layout, Some(page), fault)?;
+                let page = relation_part.range.map_or(0, |range| range.start);
+                settling.leave_out(&relation_part.layout, Some(page), fault)?;
                 CopiedPart::default()
             }
         };
         lock(&self.idle).push(copy_stream);
-        steps.ended(&name, piece.bytes);
-        Ok((piece.place, copied))
+        steps.ended(&name, relation_part.bytes);
+        Ok((relation_part.place, copied))
     }
 
     async fn read(
         &self,
-        piece: &RelationPart,
+        relation_part: &RelationPart,
         session: Session,
         layer_writer: &mut dyn TupleWriter,
     ) -> Result<(Session, CopiedPart), Fault> {
-        let (settling, layout) = (self.settling, &piece.layout);
+        let (settling, layout) = (self.settling, &relation_part.layout);
         let forms = RowForms::read(&session, layout, &layout.schema, &layout.name).await?;
         let forms = Arc::new(forms);
-        let opened = match piece.range {
+        let opened = match relation_part.range {
             Some(range) => open_range_within(session, layout, range).await?,
             None => open_whole(session, layout).await?,
         };

@@ -61,8 +61,8 @@ impl Window {
         window.by_number.extend(&plan.covered);
         for relation in planned {
             // A relation without a definition only marks that its name exists.
-            let is_told = relation.definition.is_empty();
-            if split_relation_id(relation.id).0 == plan.database && !is_told {
+            let is_marker = relation.definition.is_empty();
+            if split_relation_id(relation.id).0 == plan.database && !is_marker {
                 let plan = relation_plan(relation)?;
                 if target.covers(&relation.name) {
                     window.by_number.insert(plan.layout.oid);

@@ -16,9 +16,9 @@ pub fn spare_missing_roles(
     let mut found = Vec::new();
     let mut gone: BTreeSet<EntryId> = BTreeSet::new();
     for entry in &mut archive.entries {
-        let is_told = owners && entry.own_owner().is_some();
+        let is_reported = owners && entry.own_owner().is_some();
         if let Some(owner) = entry.owner.take_if(|owner| !exists(owner))
-            && is_told
+            && is_reported
         {
             let how = format!(
                 "its owner {} does not exist: it belongs to the role that restores",

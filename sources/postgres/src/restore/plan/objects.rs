@@ -83,7 +83,7 @@ fn refusal(
 ) -> Option<Finding> {
     let (why, help) = doubt(entry, database.target)?;
     // Some managed services let their administrator create extensions anyway.
-    let may_pass =
+    let may_succeed =
         entry.kind() == Kind::Extension && database.target.extensions.contains_key(&entry.name);
     let object = entry.display_name();
     Some(match (answers.get(&entry.id), is_vital) {
@@ -92,7 +92,7 @@ fn refusal(
         (Some(Some(reason)), false) => {
             Finding::refused(object, reason).help(mend(entry, database.options))
         }
-        (None, true) if !may_pass => Finding::blocks(object, why, help),
+        (None, true) if !may_succeed => Finding::blocks(object, why, help),
         (None, true) => Finding::changed(object, format!("{why}; it is tried")),
         (None, false) => {
             let how = format!("{why}; it is tried, and left out if the server refuses");

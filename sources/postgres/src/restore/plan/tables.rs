@@ -203,16 +203,16 @@ impl TableRestore {
     /// transaction. Only the server knows its capacity beyond the guaranteed one, and how much
     /// other sessions use.
     async fn locks(&self, session: &Session) -> Result<Option<Finding>, Fault> {
-        let room = LockCapacity::read(session).await?;
+        let capacity = LockCapacity::read(session).await?;
         let count = i64::try_from(self.tables.len()).unwrap_or(i64::MAX);
-        if count <= room.locks {
+        if count <= capacity.locks {
             return Ok(None);
         }
         let object = format!("database {}", self.work_db.database.escape_debug());
         let how = format!(
             "all {count} tables are locked at once at the end, and the server is sure to have room for {} locks; if that is too little, {}",
-            room.locks,
-            room.mend(count)
+            capacity.locks,
+            capacity.mend(count)
         );
         Ok(Some(Finding::changed(object, how)))
     }

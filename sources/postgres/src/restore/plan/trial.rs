@@ -88,7 +88,9 @@ pub(super) async fn try_objects(
             let is_extension = entry.kind() == Kind::Extension;
             let is_unknown = is_extension && !target.extensions.contains_key(&entry.name);
             let answer = match refusal {
-                Some(fault) if is_unknown || is_of_rights(&fault) => Some(reason(CONTEXT, &fault)),
+                Some(fault) if is_unknown || is_privilege_error(&fault) => {
+                    Some(reason(CONTEXT, &fault))
+                }
                 // Inconclusive: this database already has the extension or lacks one that it needs,
                 // a lock is held, or the session ended.
                 Some(fault) if is_extension || fault.is_retryable() => return None,
@@ -99,7 +101,7 @@ pub(super) async fn try_objects(
     Ok(answers.collect())
 }
 
-fn is_of_rights(fault: &Fault) -> bool {
+fn is_privilege_error(fault: &Fault) -> bool {
     sql_state(fault) == Some(SqlState::INSUFFICIENT_PRIVILEGE.code())
 }
 
@@ -151,10 +153,10 @@ pub(super) async fn try_properties(
     for ((statement, _), refusal) in settings.iter().zip(refusals) {
         // Roles that the restore creates do not exist yet.
         let is_of_role = statement.starts_with("ALTER ROLE ");
-        let is_told = |fault: &Fault| {
+        let is_reported = |fault: &Fault| {
             !(fault.is_retryable() || is_of_role && fault.code == ErrorCode::NotFound)
         };
-        if let Some(fault) = refusal.filter(is_told) {
+        if let Some(fault) = refusal.filter(is_reported) {
             findings.push(refused(&reason(CONTEXT, &fault), statement));
         }
     }
