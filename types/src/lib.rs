@@ -22,6 +22,7 @@ mod interval;
 mod job;
 mod job_options;
 mod keep;
+mod layer_path;
 mod locality;
 mod lsn;
 mod name_ending;
@@ -64,6 +65,7 @@ pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
 pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions};
 pub use keep::{Age, Keep, KeepChange};
+pub use layer_path::{LayerPath, full_subdir, incremental_subdir};
 pub use locality::{Locality, LocalityError, Tier};
 pub use lsn::Lsn;
 pub use name_ending::with_ending;
@@ -89,8 +91,8 @@ pub use source::{
 pub use source_kind::{AddressSyntax, SourceContract, SourceDescriptor, SourceKind};
 pub use span::{KeyRange, ObjectKind, ObjectRef, PlannedSpan};
 pub use spec::{
-    BackupMember, BackupMode, BackupSpec, ExpireSpec, HoldUse, JobSpec, LayerPath, ParentLayer,
-    RestoreMember, RestoreSpec, VerifySpec, full_subdir, incremental_subdir,
+    BackupMember, BackupMode, BackupSpec, ExpireSpec, HoldUse, JobSpec, ParentLayer, RestoreMember,
+    RestoreSpec, VerifySpec,
 };
 pub use target_index::TargetIndex;
 pub use time::{ParseTimeError, Timestamp};
