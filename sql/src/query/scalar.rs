@@ -17,6 +17,10 @@ use crate::syntax::expression::{
 use crate::syntax::words::nearest;
 use crate::times::{show_interval, time_in, time_of};
 
+/// The longest text that `||` produces, in bytes. Nested queries could otherwise double a text at
+/// each level.
+const MAX_CONCATENATED: usize = 1 << 20;
+
 /// A row with its columns.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Row<'a> {
@@ -188,6 +192,16 @@ fn case(context: &EvalContext<'_>, row: Row<'_>, case: &Case) -> Result<Value, S
     }
 }
 
+fn concatenate(left: String, right: &str) -> Result<Value, SqlError> {
+    if left.len() + right.len() > MAX_CONCATENATED {
+        return Err(SqlError::new(
+            state::PROGRAM_LIMIT_EXCEEDED,
+            "the result of || would be longer than 1 MiB",
+        ));
+    }
+    Ok(Value::Text(left + right))
+}
+
 /// Evaluates `->` and `->>`.
 fn part(whole: &Value, place: &Value) -> Result<Option<serde_json::Value>, SqlError> {
     let (Value::Json(text) | Value::Text(text)) = whole else {
@@ -292,9 +306,7 @@ fn binary(
         Op::NotLike => Ok(Value::Bool(!like(left, right, false)?)),
         Op::Ilike => Ok(Value::Bool(like(left, right, true)?)),
         Op::NotIlike => Ok(Value::Bool(!like(left, right, true)?)),
-        Op::Concat => Ok(Value::Text(
-            show(context.zone, left) + &show(context.zone, right),
-        )),
+        Op::Concat => concatenate(show(context.zone, left), &show(context.zone, right)),
         Op::Part => Ok(match part(left, right)? {
             Some(part) => Value::Json(part.to_string()),
             None => Value::Null,

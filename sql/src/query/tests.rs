@@ -359,3 +359,11 @@ fn between_evaluates_its_operand_once() {
         assert_eq!(rows.rows, [[expected]], "{condition}");
     }
 }
+
+#[test]
+fn concatenation_has_a_limit() {
+    let half = [Value::Text("x".repeat(1 << 19))];
+    run_with("SELECT $1 || $1", &half).expect("exactly the limit");
+    let error = run_with("SELECT $1 || $1 || 'x'", &half).expect_err("too long");
+    assert!(error.message.contains("1 MiB"), "{error:?}");
+}
