@@ -10,7 +10,8 @@ use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme, version,
+    CipherSuite, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
+    version,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +43,11 @@ impl Settings {
         options: &TlsOptions,
         files: &CertificateFiles,
     ) -> Result<Self, Fault> {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+        // The fastest suite comes first: all rows of `mvcc` members pass through it.
+        let is_fastest = |suite: CipherSuite| suite == CipherSuite::TLS13_AES_128_GCM_SHA256;
+        (provider.cipher_suites).sort_by_key(|suite| !is_fastest(suite.suite()));
+        let provider = Arc::new(provider);
         let time = Arc::new(EnvTime(Arc::clone(&env.clock)));
         let mut of_key = RootCertStore::empty();
         let mut derived = None;
