@@ -64,9 +64,9 @@ pub struct TlsOptions {
 
 /// The certificates of one process, kept current. Clones share them.
 #[derive(Clone)]
-pub struct Tls(Arc<Shared>);
+pub struct Tls(Arc<TlsState>);
 
-struct Shared {
+struct TlsState {
     env: Env,
     options: TlsOptions,
     current: Mutex<Current>,
@@ -120,7 +120,7 @@ impl Tls {
     }
 
     fn with_files(env: &Env, options: TlsOptions, files: CertificateFiles) -> Result<Self, Fault> {
-        Ok(Self(Arc::new(Shared {
+        Ok(Self(Arc::new(TlsState {
             current: Mutex::new(Current::new(env, &options, files)?),
             env: env.clone(),
             options,
@@ -176,7 +176,7 @@ impl Tls {
     }
 }
 
-impl Shared {
+impl TlsState {
     fn lock(&self) -> MutexGuard<'_, Current> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -220,7 +220,7 @@ fn key_ids(options: &TlsOptions) -> Vec<String> {
 
 /// Reloads the key file until the process has no more use for it. While it is unusable, the
 /// previous keys stay in use.
-async fn reload_key(shared: Weak<Shared>, key: ClusterKey) {
+async fn reload_key(shared: Weak<TlsState>, key: ClusterKey) {
     let mut last_error = None;
     loop {
         tokio::time::sleep(RELOAD_EVERY).await;
@@ -248,7 +248,7 @@ async fn reload_key(shared: Weak<Shared>, key: ClusterKey) {
 
 /// Reloads the files until the process has no more use for them. While they are unusable, for
 /// example halfway through a copy, the previous certificates stay in use.
-async fn reload_files(shared: Weak<Shared>) {
+async fn reload_files(shared: Weak<TlsState>) {
     let (mut last_error, mut next_warning) = (None, Duration::ZERO);
     loop {
         tokio::time::sleep(RELOAD_EVERY).await;

@@ -22,11 +22,12 @@ const RESTORER: &[Role] = &[Role::Restorer];
 const EITHER: &[Role] = &[Role::Operator, Role::Restorer];
 const ADMIN: &[Role] = &[Role::Admin];
 
-type Answer<T> = Result<T, Fault>;
-
 #[async_trait]
 impl ControlApi for Guard {
-    async fn submit_backup(&self, it: v1::SubmitBackupRequest) -> Answer<v1::SubmitJobResponse> {
+    async fn submit_backup(
+        &self,
+        it: v1::SubmitBackupRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
         let (need, layer) = match &it.layer {
             Some(Layer::Compact(_)) => (Stores(OPERATOR), "compaction"),
             Some(Layer::Full(_)) => (Source(OPERATOR, it.source.clone()), "full"),
@@ -38,7 +39,10 @@ impl ControlApi for Guard {
         self.submit(rule, self.inner.submit_backup(it)).await
     }
 
-    async fn submit_restore(&self, it: v1::SubmitRestoreRequest) -> Answer<v1::SubmitJobResponse> {
+    async fn submit_restore(
+        &self,
+        it: v1::SubmitRestoreRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
         let rule = restoring(Rule::change("SubmitRestore", Stores(RESTORER)), &it);
         self.submit(rule, self.inner.submit_restore(it)).await
     }
@@ -46,12 +50,15 @@ impl ControlApi for Guard {
     async fn check_restore(
         &self,
         it: v1::SubmitRestoreRequest,
-    ) -> Answer<v1::CheckRestoreResponse> {
+    ) -> Result<v1::CheckRestoreResponse, Fault> {
         let rule = restoring(Rule::read("CheckRestore", Stores(RESTORER)), &it);
         self.run(rule, self.inner.check_restore(it)).await
     }
 
-    async fn submit_verify(&self, it: v1::SubmitVerifyRequest) -> Answer<v1::SubmitJobResponse> {
+    async fn submit_verify(
+        &self,
+        it: v1::SubmitVerifyRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
         let rule = Rule::change("SubmitVerify", Stores(EITHER)).stores(&it.from, &it.more_from);
         let rule = rule.keys(&it.encryption).with("chain", &it.subdir);
         self.submit(rule, self.inner.submit_verify(it)).await
@@ -60,7 +67,7 @@ impl ControlApi for Guard {
     async fn expire_backups(
         &self,
         it: v1::ExpireBackupsRequest,
-    ) -> Answer<v1::ExpireBackupsResponse> {
+    ) -> Result<v1::ExpireBackupsResponse, Fault> {
         let rule = unless_dry(it.dry_run, "ExpireBackups", Stores(ADMIN))
             .stores(&it.collection, &it.more_collections)
             .keys(&it.encryption)
@@ -72,18 +79,18 @@ impl ControlApi for Guard {
         Ok(answer)
     }
 
-    async fn get_job(&self, job: u64) -> Answer<v1::Job> {
+    async fn get_job(&self, job: u64) -> Result<v1::Job, Fault> {
         let rule = Rule::read("GetJob", SeeJob(job)).with("job", job);
         self.run(rule, self.inner.get_job(job)).await
     }
 
-    async fn list_jobs(&self, it: v1::ListJobsRequest) -> Answer<v1::ListJobsResponse> {
+    async fn list_jobs(&self, it: v1::ListJobsRequest) -> Result<v1::ListJobsResponse, Fault> {
         // The list applies `call::visible_jobs` itself.
         let rule = Rule::read("ListJobs", AnyRole);
         self.run(rule, self.inner.list_jobs(it)).await
     }
 
-    async fn watch_job(&self, job: u64) -> Answer<JobStream> {
+    async fn watch_job(&self, job: u64) -> Result<JobStream, Fault> {
         let rule = move || Rule::read("WatchJob", SeeJob(job)).with("job", job);
         let views = self.run(rule(), self.inner.watch_job(job)).await?;
         // Each view is checked again. The stream ends with the first refusal.
@@ -100,7 +107,10 @@ impl ControlApi for Guard {
         Ok(checked.boxed())
     }
 
-    async fn control_job(&self, it: v1::ControlJobRequest) -> Answer<v1::ControlJobResponse> {
+    async fn control_job(
+        &self,
+        it: v1::ControlJobRequest,
+    ) -> Result<v1::ControlJobResponse, Fault> {
         let rule = Rule::change("ControlJob", ControlJob(it.job));
         let rule = rule.with("job", it.job).with("verb", &it.verb);
         self.run(rule, self.inner.control_job(it)).await
@@ -108,45 +118,48 @@ impl ControlApi for Guard {
 
     // A member's address decides which server the workers connect to, with their own files and
     // identity. So even an admin of the source may not change it.
-    async fn register_source(&self, it: v1::RegisterSourceRequest) -> Answer<v1::Source> {
+    async fn register_source(&self, it: v1::RegisterSourceRequest) -> Result<v1::Source, Fault> {
         let rule = of_source("RegisterSource", &it);
         self.run(rule, self.inner.register_source(it)).await
     }
 
-    async fn update_source(&self, it: v1::RegisterSourceRequest) -> Answer<v1::Source> {
+    async fn update_source(&self, it: v1::RegisterSourceRequest) -> Result<v1::Source, Fault> {
         let rule = of_source("UpdateSource", &it);
         self.run(rule, self.inner.update_source(it)).await
     }
 
-    async fn drop_source(&self, name: &str) -> Answer<()> {
+    async fn drop_source(&self, name: &str) -> Result<(), Fault> {
         let rule = Rule::change("DropSource", ClusterAdmin).about(name);
         self.run(rule, self.inner.drop_source(name)).await
     }
 
-    async fn list_sources(&self) -> Answer<v1::ListSourcesResponse> {
+    async fn list_sources(&self) -> Result<v1::ListSourcesResponse, Fault> {
         let rule = Rule::read("ListSources", AnyRole);
         let (mut list, rights) = self.run_for(rule, self.inner.list_sources()).await?;
         list.sources.retain(|source| rights.sees(&source.name));
         Ok(list)
     }
 
-    async fn check_source(&self, it: v1::CheckSourceRequest) -> Answer<v1::CheckSourceResponse> {
+    async fn check_source(
+        &self,
+        it: v1::CheckSourceRequest,
+    ) -> Result<v1::CheckSourceResponse, Fault> {
         let rule = Rule::read("CheckSource", Source(EITHER, it.name.clone()));
         self.run(rule, self.inner.check_source(it)).await
     }
 
-    async fn put_connection(&self, it: v1::PutConnectionRequest) -> Answer<v1::Connection> {
+    async fn put_connection(&self, it: v1::PutConnectionRequest) -> Result<v1::Connection, Fault> {
         let rule = Rule::change("PutConnection", ClusterAdmin).stores(&it.uri, &[]);
         let rule = rule.with("name", &it.name).with("alter", it.alter);
         self.run(rule, self.inner.put_connection(it)).await
     }
 
-    async fn drop_connection(&self, name: &str) -> Answer<()> {
+    async fn drop_connection(&self, name: &str) -> Result<(), Fault> {
         let rule = Rule::change("DropConnection", ClusterAdmin).with("name", name);
         self.run(rule, self.inner.drop_connection(name)).await
     }
 
-    async fn list_connections(&self, name: &str) -> Answer<v1::ListConnectionsResponse> {
+    async fn list_connections(&self, name: &str) -> Result<v1::ListConnectionsResponse, Fault> {
         let rule = Rule::read("ListConnections", AnyRole);
         let (mut list, rights) = self
             .run_for(rule, self.inner.list_connections(name))
@@ -165,7 +178,7 @@ impl ControlApi for Guard {
     async fn check_connection(
         &self,
         it: v1::CheckConnectionRequest,
-    ) -> Answer<v1::CheckConnectionResponse> {
+    ) -> Result<v1::CheckConnectionResponse, Fault> {
         let rule = Rule::read("CheckConnection", ClusterAdmin).stores(&it.uri, &[]);
         self.run(rule, self.inner.check_connection(it)).await
     }
@@ -173,18 +186,24 @@ impl ControlApi for Guard {
     async fn check_residency(
         &self,
         it: v1::CheckResidencyRequest,
-    ) -> Answer<v1::CheckResidencyResponse> {
+    ) -> Result<v1::CheckResidencyResponse, Fault> {
         let rule = Rule::read("CheckResidency", Stores(EITHER)).stores(None, &it.collections);
         let rule = rule.keys(&it.encryption);
         self.run(rule, self.inner.check_residency(it)).await
     }
 
-    async fn list_backups(&self, it: v1::ListBackupsRequest) -> Answer<v1::ListBackupsResponse> {
+    async fn list_backups(
+        &self,
+        it: v1::ListBackupsRequest,
+    ) -> Result<v1::ListBackupsResponse, Fault> {
         let rule = Rule::read("ListBackups", Stores(EITHER)).stores(&it.collection, &[]);
         self.run(rule, self.inner.list_backups(it)).await
     }
 
-    async fn show_backup(&self, it: v1::ShowBackupRequest) -> Answer<v1::ShowBackupResponse> {
+    async fn show_backup(
+        &self,
+        it: v1::ShowBackupRequest,
+    ) -> Result<v1::ShowBackupResponse, Fault> {
         let rule = showing(Rule::read("ShowBackup", Stores(EITHER)), &it);
         self.run(rule, self.inner.show_backup(it)).await
     }
@@ -192,24 +211,27 @@ impl ControlApi for Guard {
     async fn show_definitions(
         &self,
         it: v1::ShowBackupRequest,
-    ) -> Answer<v1::ShowDefinitionsResponse> {
+    ) -> Result<v1::ShowDefinitionsResponse, Fault> {
         let rule = showing(Rule::read("ShowDefinitions", Stores(RESTORER)), &it);
         self.run(rule, self.inner.show_definitions(it)).await
     }
 
-    async fn show_keys(&self, it: v1::ShowKeysRequest) -> Answer<v1::ChainKeys> {
+    async fn show_keys(&self, it: v1::ShowKeysRequest) -> Result<v1::ChainKeys, Fault> {
         let rule = Rule::read("ShowKeys", Stores(EITHER)).stores(&it.collection, &[]);
         self.run(rule, self.inner.show_keys(it)).await
     }
 
-    async fn change_keys(&self, it: v1::ChangeKeysRequest) -> Answer<v1::ChangeKeysResponse> {
+    async fn change_keys(
+        &self,
+        it: v1::ChangeKeysRequest,
+    ) -> Result<v1::ChangeKeysResponse, Fault> {
         let rule = Rule::change("ChangeKeys", Stores(ADMIN)).stores(&it.collection, &[]);
         let rule = rule.keys(&it.old).keys(&it.add).with("chain", &it.subdir);
         let rule = rule.with("dropped", it.drop.len());
         self.outside_ledger(rule, self.inner.change_keys(it)).await
     }
 
-    async fn drop_hold(&self, it: v1::DropHoldRequest) -> Answer<v1::DropHoldResponse> {
+    async fn drop_hold(&self, it: v1::DropHoldRequest) -> Result<v1::DropHoldResponse, Fault> {
         let rule = Rule::change("DropHold", DropHold(it.hold));
         let rule = rule.with("hold", it.hold).with("force", it.force);
         self.run(rule, self.inner.drop_hold(it)).await
@@ -218,7 +240,7 @@ impl ControlApi for Guard {
     async fn create_schedule(
         &self,
         it: v1::CreateScheduleRequest,
-    ) -> Answer<v1::CreateScheduleResponse> {
+    ) -> Result<v1::CreateScheduleResponse, Fault> {
         let rule = unless_dry(
             it.dry_run,
             "CreateSchedule",
@@ -237,7 +259,7 @@ impl ControlApi for Guard {
     async fn alter_schedule(
         &self,
         it: v1::AlterScheduleRequest,
-    ) -> Answer<v1::ListSchedulesResponse> {
+    ) -> Result<v1::ListSchedulesResponse, Fault> {
         let rule = Rule::change("AlterSchedule", ChangeSchedule(it.schedule))
             .stores(&it.into, &it.more_into)
             .keys(&it.encryption)
@@ -253,7 +275,7 @@ impl ControlApi for Guard {
     async fn control_schedule(
         &self,
         it: v1::ControlScheduleRequest,
-    ) -> Answer<v1::ControlScheduleResponse> {
+    ) -> Result<v1::ControlScheduleResponse, Fault> {
         let need = match it.verb.as_str() {
             "pause" | "resume" | "run" => RunSchedule(it.schedule),
             _ => ChangeSchedule(it.schedule),
@@ -263,14 +285,14 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.control_schedule(it)).await
     }
 
-    async fn list_schedules(&self) -> Answer<v1::ListSchedulesResponse> {
+    async fn list_schedules(&self) -> Result<v1::ListSchedulesResponse, Fault> {
         let rule = Rule::read("ListSchedules", AnyRole);
         let (mut list, rights) = self.run_for(rule, self.inner.list_schedules()).await?;
         list.schedules.retain(|it| rights.sees(&it.source));
         Ok(list)
     }
 
-    async fn put_user(&self, it: v1::PutUserRequest) -> Answer<v1::User> {
+    async fn put_user(&self, it: v1::PutUserRequest) -> Result<v1::User, Fault> {
         let need = match it.alter {
             true => OwnPassword(it.name.clone()),
             false => ClusterAdmin,
@@ -288,36 +310,39 @@ impl ControlApi for Guard {
         Ok(user)
     }
 
-    async fn drop_user(&self, name: &str) -> Answer<()> {
+    async fn drop_user(&self, name: &str) -> Result<(), Fault> {
         let rule = Rule::change("DropUser", ClusterAdmin).with("user", name);
         self.run(rule, self.inner.drop_user(name)).await
     }
 
-    async fn list_users(&self) -> Answer<v1::ListUsersResponse> {
+    async fn list_users(&self) -> Result<v1::ListUsersResponse, Fault> {
         let rule = Rule::read("ListUsers", AnyRole);
         let (mut list, rights) = self.run_for(rule, self.inner.list_users()).await?;
         (list.users).retain(|it| rights.is_admin() || rights.is_user(&it.name));
         Ok(list)
     }
 
-    async fn grant_role(&self, it: v1::RoleRequest) -> Answer<v1::RoleResponse> {
+    async fn grant_role(&self, it: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
         let rule = of_role("GrantRole", &it);
         self.run(rule, self.inner.grant_role(it)).await
     }
 
-    async fn revoke_role(&self, it: v1::RoleRequest) -> Answer<v1::RoleResponse> {
+    async fn revoke_role(&self, it: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
         let rule = of_role("RevokeRole", &it);
         self.run(rule, self.inner.revoke_role(it)).await
     }
 
-    async fn list_grants(&self, it: v1::ListGrantsRequest) -> Answer<v1::ListGrantsResponse> {
+    async fn list_grants(
+        &self,
+        it: v1::ListGrantsRequest,
+    ) -> Result<v1::ListGrantsResponse, Fault> {
         let rule = Rule::read("ListGrants", Nothing);
         let (mut list, rights) = self.run_for(rule, self.inner.list_grants(it)).await?;
         (list.grants).retain(|it| rights.is_admin() || rights.is_user(&it.user));
         Ok(list)
     }
 
-    async fn create_token(&self, it: v1::CreateTokenRequest) -> Answer<v1::NewToken> {
+    async fn create_token(&self, it: v1::CreateTokenRequest) -> Result<v1::NewToken, Fault> {
         let roles = it
             .roles
             .iter()
@@ -328,7 +353,7 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.create_token(it)).await
     }
 
-    async fn list_tokens(&self) -> Answer<v1::ListTokensResponse> {
+    async fn list_tokens(&self) -> Result<v1::ListTokensResponse, Fault> {
         let rule = Rule::read("ListTokens", Nothing);
         let (mut list, rights) = self.run_for(rule, self.inner.list_tokens()).await?;
         list.tokens.retain(|token| match &rights.principal {
@@ -339,49 +364,49 @@ impl ControlApi for Guard {
         Ok(list)
     }
 
-    async fn revoke_token(&self, name: &str) -> Answer<()> {
+    async fn revoke_token(&self, name: &str) -> Result<(), Fault> {
         let rule = Rule::change("RevokeToken", OwnToken(name.to_owned())).with("name", name);
         self.run(rule, self.inner.revoke_token(name)).await
     }
 
-    async fn login(&self, it: v1::LoginRequest) -> Answer<v1::NewToken> {
+    async fn login(&self, it: v1::LoginRequest) -> Result<v1::NewToken, Fault> {
         let rule = Rule::change("Login", Nothing);
         self.run(rule, self.inner.login(it)).await
     }
 
-    async fn who_am_i(&self) -> Answer<v1::Caller> {
+    async fn who_am_i(&self) -> Result<v1::Caller, Fault> {
         let rule = Rule::read("WhoAmI", Nothing);
         self.run(rule, self.inner.who_am_i()).await
     }
 
-    async fn allow_store(&self, it: v1::AllowedStore) -> Answer<v1::AllowStoreResponse> {
+    async fn allow_store(&self, it: v1::AllowedStore) -> Result<v1::AllowStoreResponse, Fault> {
         let rule = of_store("AllowStore", &it);
         self.run(rule, self.inner.allow_store(it)).await
     }
 
-    async fn disallow_store(&self, it: v1::AllowedStore) -> Answer<v1::AllowStoreResponse> {
+    async fn disallow_store(&self, it: v1::AllowedStore) -> Result<v1::AllowStoreResponse, Fault> {
         let rule = of_store("DisallowStore", &it);
         self.run(rule, self.inner.disallow_store(it)).await
     }
 
-    async fn list_allowed_stores(&self) -> Answer<v1::ListAllowedStoresResponse> {
+    async fn list_allowed_stores(&self) -> Result<v1::ListAllowedStoresResponse, Fault> {
         let rule = Rule::read("ListAllowedStores", AnyRole);
         let (mut list, rights) = self.run_for(rule, self.inner.list_allowed_stores()).await?;
         list.stores.retain(|store| rights.sees(&store.source));
         Ok(list)
     }
 
-    async fn list_audit(&self, it: v1::ListAuditRequest) -> Answer<v1::ListAuditResponse> {
+    async fn list_audit(&self, it: v1::ListAuditRequest) -> Result<v1::ListAuditResponse, Fault> {
         let rule = Rule::read("ListAudit", ClusterAdmin);
         self.run(rule, self.inner.list_audit(it)).await
     }
 
-    async fn security_status(&self) -> Answer<v1::SecurityStatusResponse> {
+    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
         let rule = Rule::read("SecurityStatus", ClusterAdmin);
         self.run(rule, self.inner.security_status()).await
     }
 
-    async fn cluster_status(&self) -> Answer<v1::ClusterStatusResponse> {
+    async fn cluster_status(&self) -> Result<v1::ClusterStatusResponse, Fault> {
         let rule = Rule::read("ClusterStatus", AnyRole);
         let (mut status, rights) = self.run_for(rule, self.inner.cluster_status()).await?;
         if !rights.has(Role::Viewer, None) {
@@ -394,13 +419,16 @@ impl ControlApi for Guard {
         Ok(status)
     }
 
-    async fn init_cluster(&self, it: v1::InitClusterRequest) -> Answer<v1::InitClusterResponse> {
+    async fn init_cluster(
+        &self,
+        it: v1::InitClusterRequest,
+    ) -> Result<v1::InitClusterResponse, Fault> {
         let rule = Rule::change("InitCluster", ClusterAdmin).founding();
         let rule = rule.with("secure", it.secure);
         self.run(rule, self.inner.init_cluster(it)).await
     }
 
-    async fn add_member(&self, it: v1::AddMemberRequest) -> Answer<v1::MembersResponse> {
+    async fn add_member(&self, it: v1::AddMemberRequest) -> Result<v1::MembersResponse, Fault> {
         let rule = Rule::change("AddMember", ClusterAdmin).with("node", it.node);
         let rule = rule
             .with("address", &it.address)
@@ -408,19 +436,22 @@ impl ControlApi for Guard {
         self.outside_ledger(rule, self.inner.add_member(it)).await
     }
 
-    async fn remove_member(&self, it: v1::RemoveMemberRequest) -> Answer<v1::MembersResponse> {
+    async fn remove_member(
+        &self,
+        it: v1::RemoveMemberRequest,
+    ) -> Result<v1::MembersResponse, Fault> {
         let rule = Rule::change("RemoveMember", ClusterAdmin);
         let rule = rule.with("node", it.node).with("force", it.force);
         self.outside_ledger(rule, self.inner.remove_member(it))
             .await
     }
 
-    async fn remove_worker(&self, worker: &str) -> Answer<()> {
+    async fn remove_worker(&self, worker: &str) -> Result<(), Fault> {
         let rule = Rule::change("RemoveWorker", ClusterAdmin).with("worker", worker);
         self.run(rule, self.inner.remove_worker(worker)).await
     }
 
-    async fn set_setting(&self, name: &str, value: u64) -> Answer<()> {
+    async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault> {
         let rule = Rule::change("SetSetting", ClusterAdmin).with("set", format!("{name}:{value}"));
         self.run(rule, self.inner.set_setting(name, value)).await
     }
@@ -430,8 +461,8 @@ impl Guard {
     async fn submit(
         &self,
         rule: Rule,
-        work: impl Future<Output = Answer<v1::SubmitJobResponse>>,
-    ) -> Answer<v1::SubmitJobResponse> {
+        work: impl Future<Output = Result<v1::SubmitJobResponse, Fault>>,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
         let (answer, rights) = self.run_for(rule, work).await?;
         self.check_repeated(&rights, answer.job, answer.existed)
             .await?;
@@ -440,7 +471,7 @@ impl Guard {
 
     /// Refuses to answer a request key with somebody else's job. The caller would learn of that
     /// job, and believe that its own request had been carried out.
-    async fn check_repeated(&self, rights: &Rights, job: u64, existed: bool) -> Answer<()> {
+    async fn check_repeated(&self, rights: &Rights, job: u64, existed: bool) -> Result<(), Fault> {
         if !existed || rights.by_default {
             return Ok(());
         }
@@ -465,8 +496,8 @@ impl Guard {
     async fn outside_ledger<T>(
         &self,
         rule: Rule,
-        work: impl Future<Output = Answer<T>>,
-    ) -> Answer<T> {
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
         let answer = self.run(rule, work).await?;
         audit::flush_now(self.inner.core()).await;
         Ok(answer)

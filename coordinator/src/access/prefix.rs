@@ -48,14 +48,14 @@ const MAX_URIS: usize = 256;
 
 /// A URI in the form in which it is compared.
 #[derive(Debug, PartialEq, Eq)]
-struct Place {
+struct ComparableUri {
     scheme: String,
     authority: String,
     path: Vec<String>,
     parameters: BTreeSet<(String, String)>,
 }
 
-impl Place {
+impl ComparableUri {
     /// Returns `None` for anything that a later parser might read differently.
     fn read(text: &str) -> Option<Self> {
         let text = text.trim();
@@ -99,7 +99,7 @@ pub(super) fn normalize(text: &str) -> Result<String, Fault> {
         Fault::new(ErrorCode::InvalidArgument, format!("the prefix {why}"))
             .hint("write external://NAME, or a URI without credentials such as s3://BUCKET/PATH")
     };
-    let (Some(place), Ok(mut url)) = (Place::read(text), Url::parse(text.trim())) else {
+    let (Some(place), Ok(mut url)) = (ComparableUri::read(text), Url::parse(text.trim())) else {
         return Err(invalid("is not a plain URI"));
     };
     let is_secret = |name: &str| SECRET_WORDS.iter().any(|word| name.contains(word));
@@ -146,17 +146,21 @@ pub(super) fn check(
         let stores = stores.filter(|it| fits(it.source.as_ref().map(SourceName::as_str)));
         stores.map(|store| store.prefix.clone()).collect()
     });
-    let mut allowed: Vec<Place> = prefixes.iter().filter_map(|it| Place::read(it)).collect();
+    let mut allowed: Vec<ComparableUri> = prefixes
+        .iter()
+        .filter_map(|it| ComparableUri::read(it))
+        .collect();
     let mut has_addresses = false;
     for uri in uris {
-        let place = Place::read(uri);
-        let is_in = |allowed: &[Place]| {
+        let place = ComparableUri::read(uri);
+        let is_in = |allowed: &[ComparableUri]| {
             (place.as_ref()).is_some_and(|place| allowed.iter().any(|it| it.covers(place)))
         };
         if !is_in(&allowed) && !std::mem::replace(&mut has_addresses, true) {
             // Jobs and sources show a store by its address, and users paste that back.
             let stores = prefixes.iter().map(|it| Collection::to_read(core, it, &[]));
-            allowed.extend(stores.filter_map(|store| Place::read(&store.ok()?.to_string())));
+            allowed
+                .extend(stores.filter_map(|store| ComparableUri::read(&store.ok()?.to_string())));
         }
         if !is_in(&allowed) {
             let needed = format!("an admin to allow {} for the source", shown(uri));
@@ -170,7 +174,8 @@ pub(super) fn check(
 
 /// Whether an allowed store leads through this connection.
 pub(super) fn uses_connection(store: &AllowedStore, name: &str) -> bool {
-    Place::read(&store.prefix).is_some_and(|it| it.scheme == "external" && it.authority == name)
+    ComparableUri::read(&store.prefix)
+        .is_some_and(|it| it.scheme == "external" && it.authority == name)
 }
 
 /// A URI without its credentials, for errors and the audit log.
@@ -191,8 +196,8 @@ mod tests {
     use super::*;
 
     fn covers(prefix: &str, uri: &str) -> bool {
-        let prefix = Place::read(&normalize(prefix).expect(prefix)).expect(prefix);
-        Place::read(uri).is_some_and(|place| prefix.covers(&place))
+        let prefix = ComparableUri::read(&normalize(prefix).expect(prefix)).expect(prefix);
+        ComparableUri::read(uri).is_some_and(|place| prefix.covers(&place))
     }
 
     #[test]

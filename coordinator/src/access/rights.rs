@@ -10,7 +10,7 @@ use crate::core::Core;
 /// What a caller has proved. It says nothing about roles: those are looked up for each call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Subject {
-    /// No value.
+    /// Nothing.
     Anonymous,
     /// Nothing, but the front end trusts the connection.
     Trusted,

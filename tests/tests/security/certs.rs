@@ -1,7 +1,7 @@
 //! TLS between processes, and own certificates.
 
 mod capture;
-pub(crate) mod site;
+pub(crate) mod machine;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::{Env, Net};
@@ -18,38 +18,38 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use site::{Site, address, client, logs, net};
+use machine::{Machine, address, client, logs, net};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const OWN: &str = "--certs-dir certs --ca-key safe/ca.key";
 
 #[test]
 fn certificates_are_created_and_never_replaced_silently() {
-    let site = Site::new();
+    let machine = Machine::new();
     let commands = [
         "create-ca",
         "create-node db1.example ::1",
         "create-client ann",
     ];
     for command in commands {
-        site.ok(&format!("holdfast cert {command} {OWN}"));
+        machine.ok(&format!("holdfast cert {command} {OWN}"));
     }
     for key in ["safe/ca.key", "certs/node.key", "certs/client.ann.key"] {
-        let metadata = std::fs::metadata(site.path(key)).expect(key);
+        let metadata = std::fs::metadata(machine.path(key)).expect(key);
         assert_eq!(metadata.permissions().mode() & 0o777, 0o600, "{key}");
     }
     let verify = "openssl verify -x509_strict -CAfile certs/ca.crt -purpose";
-    site.ok(&format!(
+    machine.ok(&format!(
         "{verify} sslserver -verify_hostname db1.example certs/node.crt"
     ));
-    site.ok(&format!(
+    machine.ok(&format!(
         "{verify} sslclient certs/node.crt certs/client.ann.crt"
     ));
-    site.ok(&format!("! {verify} sslserver certs/client.ann.crt"));
+    machine.ok(&format!("! {verify} sslserver certs/client.ann.crt"));
 
-    let before = site.ok("cat certs/* safe/*").stdout;
+    let before = machine.ok("cat certs/* safe/*").stdout;
     for command in commands {
-        site.fails(&format!("holdfast cert {command} {OWN}"), 4, "--overwrite");
+        machine.fails(&format!("holdfast cert {command} {OWN}"), 4, "--overwrite");
     }
     for (command, code, text) in [
         ("create-ca --overwrite", 4, "--allow-ca-key-reuse"),
@@ -57,17 +57,17 @@ fn certificates_are_created_and_never_replaced_silently() {
         ("create-node db1 --overwrite --lifetime 0d", 2, "lifetime"),
         ("create-client ../ann", 2, "file name"),
     ] {
-        site.fails(&format!("holdfast cert {command} {OWN}"), code, text);
+        machine.fails(&format!("holdfast cert {command} {OWN}"), code, text);
     }
     let wrong_key = "holdfast cert create-client bob --certs-dir certs --ca-key certs/node.key";
-    site.fails(wrong_key, 2, "not the key of an authority");
-    assert_eq!(site.ok("cat certs/* safe/*").stdout, before);
+    machine.fails(wrong_key, 2, "not the key of an authority");
+    assert_eq!(machine.ok("cat certs/* safe/*").stdout, before);
 
-    site.ok(&format!(
+    machine.ok(&format!(
         "holdfast cert create-client ann --overwrite --lifetime 1h {OWN}"
     ));
-    site.ok("echo damaged >certs/other.crt");
-    let listed = site
+    machine.ok("echo damaged >certs/other.crt");
+    let listed = machine
         .ok("holdfast cert list --certs-dir certs --json")
         .json();
     let [authority, ann, node, other] = [0, 1, 2, 3].map(|index| &listed["certificates"][index]);
@@ -82,14 +82,14 @@ fn certificates_are_created_and_never_replaced_silently() {
 
 #[test]
 fn an_authority_of_another_tool_signs_certificates() {
-    let site = Site::new();
-    site.ok(
+    let machine = Machine::new();
+    machine.ok(
         "mkdir certs safe && openssl req -x509 -newkey rsa:2048 -nodes -days 30 \
          -subj '/C=DE/O=Acme/CN=Acme CA' -keyout safe/ca.key -out certs/ca.crt",
     );
-    site.ok(&format!("holdfast cert create-node db1 {OWN}"));
-    site.ok("openssl verify -CAfile certs/ca.crt certs/node.crt");
-    let listed = site
+    machine.ok(&format!("holdfast cert create-node db1 {OWN}"));
+    machine.ok("openssl verify -CAfile certs/ca.crt certs/node.crt");
+    let listed = machine
         .ok("holdfast cert list --certs-dir certs --json")
         .json();
     let [authority, node] = [0, 1].map(|index| &listed["certificates"][index]["expires_at"]);
@@ -98,10 +98,10 @@ fn an_authority_of_another_tool_signs_certificates() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_programs_verify_a_coordinator_by_the_authority_of_the_key() {
-    let site = Site::new();
+    let machine = Machine::new();
     let listen = address();
     let port = listen.rsplit(':').next().expect("a port");
-    let node = site.start(
+    let node = machine.start(
         "node",
         &format!(
             "start --role coordinator --secure --data-dir ./data --key-file ./cluster.key \
@@ -109,38 +109,41 @@ async fn other_programs_verify_a_coordinator_by_the_authority_of_the_key() {
         ),
     );
     logs(&node, "coordinator listens").await;
-    let shown = site.ok("holdfast cert show-ca --key-file cluster.key >ca.crt");
+    let shown = machine.ok("holdfast cert show-ca --key-file cluster.key >ca.crt");
     let digest = "openssl x509 -in ca.crt -pubkey -noout | openssl pkey -pubin -outform der | \
                   sha256sum | cut -d' ' -f1";
-    assert!(shown.stderr.contains(&site.ok(digest).stdout), "{shown:?}");
+    assert!(
+        shown.stderr.contains(&machine.ok(digest).stdout),
+        "{shown:?}"
+    );
     let connect =
         format!("openssl s_client -connect {listen} -alpn h2 -CAfile ca.crt -verify_return_error");
-    site.ok(&format!("{connect} -verify_hostname backup1.example"));
-    site.ok(&format!("! {connect} -verify_hostname backup2.example"));
-    site.ok(&format!("! {connect} -tls1_2"));
+    machine.ok(&format!("{connect} -verify_hostname backup1.example"));
+    machine.ok(&format!("! {connect} -verify_hostname backup2.example"));
+    machine.ok(&format!("! {connect} -tls1_2"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn own_certificates_are_replaced_without_a_restart() {
-    let site = Site::new();
+    let machine = Machine::new();
     let issue = |directory: &str, lifetime: &str| {
         let files = format!("--certs-dir {directory} --ca-key {directory}.key");
         let node = format!("create-node 127.0.0.1 --lifetime {lifetime}");
         for command in ["create-ca", &node, "create-client root"] {
-            site.ok(&format!("holdfast cert {command} {files}"));
+            machine.ok(&format!("holdfast cert {command} {files}"));
         }
     };
     issue("old", "1h");
     issue("new", "365d");
-    site.ok("cp -r old certs");
+    machine.ok("cp -r old certs");
     let listen = address();
-    let mut node = site.start(
+    let mut node = machine.start(
         "node",
         &format!("start --single --secure --data-dir ./data --certs-dir ./certs --listen {listen}"),
     );
     logs(&node, "a certificate expires soon").await;
-    let old = client(site.user_net("old", "root").await, &listen);
-    let new = client(site.user_net("new", "root").await, &listen);
+    let old = client(machine.user_net("old", "root").await, &listen);
+    let new = client(machine.user_net("new", "root").await, &listen);
     eventually("the worker connects", || async {
         old.cluster_status().await.ok()?.workers.pop()
     })
@@ -148,12 +151,12 @@ async fn own_certificates_are_replaced_without_a_restart() {
     let fault = new.cluster_status().await.expect_err("another authority");
     assert!(fault.message.contains("new/ca.crt"), "{fault}");
 
-    site.ok("echo half >certs/node.crt");
+    machine.ok("echo half >certs/node.crt");
     logs(&node, "the previous ones stay in use").await;
-    let again = client(site.user_net("old", "root").await, &listen);
+    let again = client(machine.user_net("old", "root").await, &listen);
     again.cluster_status().await.expect("the old certificate");
 
-    site.ok("cp new/* certs");
+    machine.ok("cp new/* certs");
     eventually("the new authority is used", || async {
         let status = new.cluster_status().await.ok()?;
         status.workers.into_iter().find(|worker| worker.connected)
@@ -190,13 +193,13 @@ async fn refusals(net: Arc<dyn Net>, coordinator: &str, member: &str) -> [Fault;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_processes_of_the_cluster_call_raft_the_worker_link_and_members() {
-    let site = Site::new();
+    let machine = Machine::new();
     for command in ["create-ca", "create-node 127.0.0.1", "create-client root"] {
-        site.ok(&format!("holdfast cert {command} {OWN}"));
+        machine.ok(&format!("holdfast cert {command} {OWN}"));
     }
-    site.ok("holdfast init --key-file other.key");
+    machine.ok("holdfast init --key-file other.key");
     let (listen, member) = (address(), address());
-    let node = site.start(
+    let node = machine.start(
         "node",
         &format!(
             "start --single --secure --data-dir ./data --key-file ./cluster.key \
@@ -205,16 +208,16 @@ async fn only_processes_of_the_cluster_call_raft_the_worker_link_and_members() {
     );
     logs(&node, "coordinator listens").await;
     let anonymous = TlsOptions {
-        ca_file: Some(site.path("certs/ca.crt")),
+        ca_file: Some(machine.path("certs/ca.crt")),
         ..TlsOptions::default()
     };
     let only_processes = "only for the processes";
     for (stranger, expected) in [
         (Env::system().net, "needs TLS"),
         (net(anonymous).await, only_processes),
-        (site.user_net("certs", "root").await, only_processes),
+        (machine.user_net("certs", "root").await, only_processes),
         (
-            site.key_net("other.key").await,
+            machine.key_net("other.key").await,
             "not issued by the cluster key in",
         ),
     ] {
@@ -227,11 +230,11 @@ async fn only_processes_of_the_cluster_call_raft_the_worker_link_and_members() {
     logs(&node, "does not trust certificates").await;
 
     let worker = format!("start --role worker --worker-id w9 --join {listen} --work-dir ./w9");
-    let mut stranger = site.start("stranger", &format!("{worker} --key-file ./other.key"));
+    let mut stranger = machine.start("stranger", &format!("{worker} --key-file ./other.key"));
     assert_eq!(stranger.wait(PATIENCE), 4, "{}", stranger.log());
     assert!(stranger.log().contains("other.key"), "{}", stranger.log());
     // The key alone is enough, although the coordinator has its own certificate.
-    let worker = site.start(
+    let worker = machine.start(
         "worker",
         &format!("{worker} --key-file ./cluster.key --secure"),
     );
@@ -240,7 +243,7 @@ async fn only_processes_of_the_cluster_call_raft_the_worker_link_and_members() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_needs_the_key_only_if_it_was_told_to() {
-    let site = Site::new();
+    let machine = Machine::new();
     let [keyed, keyless, shared, listen] = [(); 4].map(|()| address());
     let serve = "mvcc serve --data-dir";
     let processes = [
@@ -248,45 +251,45 @@ async fn a_member_needs_the_key_only_if_it_was_told_to() {
         format!("{serve} ./keyless --listen {keyless}"),
         format!("start --single --data-dir ./data --listen {listen} --mvcc bank=./bank@{shared}"),
     ];
-    let processes = [0, 1, 2].map(|index| site.start(&index.to_string(), &processes[index]));
+    let processes = [0, 1, 2].map(|index| machine.start(&index.to_string(), &processes[index]));
     for process in &processes {
         logs(process, "member listens").await;
     }
     let status =
         |member: &str, flags: &str| format!("holdfast mvcc status --member {member} {flags}");
-    site.ok(&status(&keyed, "--key-file cluster.key"));
-    site.fails(&status(&keyed, ""), 9, "--key-file");
-    site.fails(
+    machine.ok(&status(&keyed, "--key-file cluster.key"));
+    machine.fails(&status(&keyed, ""), 9, "--key-file");
+    machine.fails(
         &status(&keyless, "--key-file cluster.key"),
         9,
         "does not speak TLS",
     );
     logs(&processes[1], "a client asked for TLS").await;
-    site.ok(&status(&shared, "--key-file data/cluster.key"));
+    machine.ok(&status(&shared, "--key-file data/cluster.key"));
     // Released scripts go on, also with a variable that they set for other commands.
     for member in [&keyed, &keyless, &shared] {
-        site.ok(&format!(
+        machine.ok(&format!(
             "export HOLDFAST_KEY_FILE=cluster.key; {}",
             status(member, "")
         ));
     }
-    site.ok(&format!(
+    machine.ok(&format!(
         "holdfast mvcc create-table app.t --member {shared}"
     ));
-    site.ok(&format!("holdfast mvcc put app.t k v --member {shared}"));
-    site.ok(&format!(
+    machine.ok(&format!("holdfast mvcc put app.t k v --member {shared}"));
+    machine.ok(&format!(
         "holdfast backup bank INTO ./backups --coordinator {listen}"
     ));
 
     let restore = "restore ./backups --local --database app --new-db-name copy --member";
-    site.fails(&format!("holdfast {restore} bank={keyed}"), 1, "--key-file");
+    machine.fails(&format!("holdfast {restore} bank={keyed}"), 1, "--key-file");
     for (member, flags) in [
         (&keyed, "--key-file cluster.key"),
         (&keyless, ""),
         (&shared, ""),
     ] {
-        site.ok(&format!("holdfast {restore} bank={member} {flags}"));
-        site.ok(&format!(
+        machine.ok(&format!("holdfast {restore} bank={member} {flags}"));
+        machine.ok(&format!(
             "holdfast mvcc get copy.t k --member {member} {flags}"
         ));
     }
@@ -294,18 +297,18 @@ async fn a_member_needs_the_key_only_if_it_was_told_to() {
     // A command without a cluster has no port, even while it waits for a member.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let member = silent.local_addr().expect("an address");
-    let waiting = site.start("restore", &format!("{restore} bank={member}"));
+    let waiting = machine.start("restore", &format!("{restore} bank={member}"));
     silent.set_nonblocking(true).expect("set");
     let _open = eventually("it connects", || async { silent.accept().ok() }).await;
-    assert!(!site::listens(&waiting));
-    assert!(site::listens(&processes[0]));
+    assert!(!machine::listens(&waiting));
+    assert!(machine::listens(&processes[0]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unfinished_handshakes_hold_no_job_up_and_are_ended() {
-    let site = Site::new();
+    let machine = Machine::new();
     let (listen, member) = (address(), address());
-    let node = site.start(
+    let node = machine.start(
         "node",
         &format!(
             "start --single --data-dir ./data --key-file ./cluster.key --listen {listen} \
@@ -324,11 +327,11 @@ async fn unfinished_handshakes_hold_no_job_up_and_are_ended() {
         }
     }
     // One after the other, these would take a quarter of an hour to time out.
-    site.ok(&format!(
+    machine.ok(&format!(
         "holdfast mvcc create-table app.t --member {member} --key-file cluster.key"
     ));
-    let api = client(site.key_net("cluster.key").await, &listen);
-    site.back_up(&api, "bank").await;
+    let api = client(machine.key_net("cluster.key").await, &listen);
+    machine.back_up(&api, "bank").await;
     for mut socket in sockets {
         socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         socket.read_to_end(&mut Vec::new()).expect("it is ended");

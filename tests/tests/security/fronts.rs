@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{Accounts, Process, eventually};
 
-use crate::certs::site::{Site, address, client, logs};
+use crate::certs::machine::{Machine, address, client, logs};
 
 const PASSWORD: &str = "canary-password-5e1c";
 const KEY: &str = "--key-file cluster.key";
@@ -12,7 +12,7 @@ const OWN: &str = "--certs-dir certs --ca-key ca.key";
 /// One process with every port, and an `mvcc` source `bank`.
 struct Node {
     process: Process,
-    site: Site,
+    machine: Machine,
     listen: String,
     sql: String,
     metrics: String,
@@ -20,7 +20,7 @@ struct Node {
 }
 
 impl Node {
-    async fn start(site: Site, options: &str) -> Self {
+    async fn start(machine: Machine, options: &str) -> Self {
         let [listen, sql, metrics, member] = [(); 4].map(|()| address());
         let arguments = format!(
             "start --single --data-dir ./data --key-file ./cluster.key --listen {listen} \
@@ -28,14 +28,15 @@ impl Node {
              --mvcc bank=./bank@{member} --audit-log ./audit.log \
              --external-io-allow-dir ./ {options}"
         );
-        let process = site.start("node", &arguments);
+        let process = machine.start("node", &arguments);
         logs(&process, "coordinator listens").await;
-        site.ok("holdfast cert show-ca --key-file cluster.key >ca.crt");
+        machine.ok("holdfast cert show-ca --key-file cluster.key >ca.crt");
         // As an editor on Windows saves it.
-        std::fs::write(site.path("password"), format!("\u{feff}{PASSWORD}\r\n")).expect("a file");
+        std::fs::write(machine.path("password"), format!("\u{feff}{PASSWORD}\r\n"))
+            .expect("a file");
         Self {
             process,
-            site,
+            machine,
             listen,
             sql,
             metrics,
@@ -48,16 +49,19 @@ impl Node {
     }
 
     fn ok(&self, line: &str) -> String {
-        self.site.ok(&self.line(line)).stdout.trim().to_owned()
+        self.machine.ok(&self.line(line)).stdout.trim().to_owned()
     }
 
     fn fails(&self, line: &str, code: i32, text: &str) {
-        self.site.fails(&self.line(line), code, text);
+        self.machine.fails(&self.line(line), code, text);
     }
 
     /// Returns the name that the cluster gives the caller of this `whoami` command.
     fn caller(&self, line: &str) -> String {
-        let caller = self.site.ok(&self.line(&format!("{line} --json"))).json();
+        let caller = self
+            .machine
+            .ok(&self.line(&format!("{line} --json")))
+            .json();
         caller["name"].as_str().unwrap_or_default().to_owned()
     }
 
@@ -79,7 +83,7 @@ impl Node {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_line_takes_every_kind_of_credential() {
-    let node = Node::start(Site::new(), "--secure").await;
+    let node = Node::start(Machine::new(), "--secure").await;
     node.fails("holdfast job list", 9, "holdfast login");
     node.fails("holdfast sql 'SHOW JOBS' --ca-file ca.crt", 9, "");
     assert_eq!(node.caller(&format!("holdfast whoami {KEY}")), "root");
@@ -108,7 +112,7 @@ async fn the_command_line_takes_every_kind_of_credential() {
     let token = node.ok(&format!(
         "holdfast token create ci --role operator --source bank {KEY}"
     ));
-    std::fs::write(node.site.path("token"), format!("\u{feff}{token}\r\n")).expect("a file");
+    std::fs::write(node.machine.path("token"), format!("\u{feff}{token}\r\n")).expect("a file");
     let by_token = format!("HOLDFAST_TOKEN={token} HOLDFAST_CA_FILE=ca.crt holdfast");
     assert_eq!(node.caller(&format!("{by_token} whoami")), "token:ci");
     assert_eq!(
@@ -117,7 +121,7 @@ async fn the_command_line_takes_every_kind_of_credential() {
     );
     assert_eq!(node.caller(&format!("{by_token} whoami {KEY}")), "root");
     let typed = node
-        .site
+        .machine
         .ok(&node.line(&format!("holdfast whoami --token {token} {KEY}")));
     assert!(typed.stderr.contains("HOLDFAST_TOKEN"), "{typed:?}");
     assert!(typed.stdout.contains("token:ci"), "{typed:?}");
@@ -141,7 +145,7 @@ async fn the_command_line_takes_every_kind_of_credential() {
         }],
         lifetime_ms: 1,
     };
-    let root = client(node.site.key_net("cluster.key").await, &node.listen);
+    let root = client(node.machine.key_net("cluster.key").await, &node.listen);
     let brief = root.create_token(request).await.expect("a token").secret;
     eventually("the token expires", || async {
         root.list_tokens()
@@ -163,7 +167,7 @@ async fn the_command_line_takes_every_kind_of_credential() {
     ));
     assert!(denied.contains("CreateToken"), "{denied}");
     eventually("the audit file has the entry", || async {
-        let text = std::fs::read_to_string(node.site.path("audit.log")).ok()?;
+        let text = std::fs::read_to_string(node.machine.path("audit.log")).ok()?;
         let mut entries = text
             .lines()
             .flat_map(serde_json::from_str::<serde_json::Value>);
@@ -183,12 +187,12 @@ async fn the_command_line_takes_every_kind_of_credential() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_login_keeps_a_token_for_its_own_cluster_only() {
-    let node = Node::start(Site::new(), "--secure").await;
+    let node = Node::start(Machine::new(), "--secure").await;
     node.add_user("ann", Some("viewer"));
     let profile = ".config/holdfast/profile.json";
     let login = "holdfast login ann --password-file password";
     let authority = node
-        .site
+        .machine
         .ok(&format!("holdfast cert show-ca {KEY} --json"))
         .json();
     let fingerprint = &authority["fingerprint"];
@@ -214,7 +218,7 @@ async fn a_login_keeps_a_token_for_its_own_cluster_only() {
         "{unnamed} holdfast login --password-file password; holdfast job list"
     ));
     node.fails("holdfast setting set max_jobs 5", 9, "admin");
-    let other = Node::start(Site::new(), "").await;
+    let other = Node::start(Machine::new(), "").await;
     assert_eq!(
         node.caller(&format!("holdfast whoami --coordinator {}", other.listen)),
         ""
@@ -246,7 +250,7 @@ async fn a_login_keeps_a_token_for_its_own_cluster_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn psql_and_prometheus_get_tls_without_set_up() {
-    let node = Node::start(Site::new(), "--secure").await;
+    let node = Node::start(Machine::new(), "--secure").await;
     node.add_user("ann", Some("viewer"));
     let token = node.ok(&format!("holdfast token create ci --role viewer {KEY}"));
     let ask = |user: &str, password: &str| {
@@ -295,16 +299,16 @@ async fn psql_and_prometheus_get_tls_without_set_up() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_certificate_names_its_user_on_both_ports() {
-    let site = Site::new();
+    let machine = Machine::new();
     for command in [
         "create-ca",
         "create-node 127.0.0.1",
         "create-client ann",
         "create-client bob",
     ] {
-        site.ok(&format!("holdfast cert {command} {OWN}"));
+        machine.ok(&format!("holdfast cert {command} {OWN}"));
     }
-    let node = Node::start(site, "--secure --certs-dir ./certs").await;
+    let node = Node::start(machine, "--secure --certs-dir ./certs").await;
     node.add_user("ann", Some("viewer"));
     node.add_user("boss", Some("admin"));
     assert_eq!(
@@ -336,15 +340,15 @@ async fn a_client_certificate_names_its_user_on_both_ports() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_statement_is_held_to_the_roles_of_its_session() {
-    let node = Node::start(Site::new(), "").await;
+    let node = Node::start(Machine::new(), "").await;
     Accounts::create(std::slice::from_ref(&node.member), "app", 10, 10).await;
-    let collection = format!("file://{}", node.site.path("c"));
+    let collection = format!("file://{}", node.machine.path("c"));
     let roles = ["none", "viewer", "operator", "restorer", "admin"];
     for role in roles {
         node.add_user(role, Some(role).filter(|role| *role != "none"));
     }
     let run = |user: &str, sql: &str| {
-        std::fs::write(node.site.path("script.sql"), sql).expect("a file");
+        std::fs::write(node.machine.path("script.sql"), sql).expect("a file");
         let psql = node.psql(&format!("user={user} password={PASSWORD}"));
         node.ok(&format!("{psql} -f script.sql"))
     };
@@ -409,7 +413,7 @@ async fn every_statement_is_held_to_the_roles_of_its_session() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn authentication_is_turned_on_while_a_job_runs() {
-    let mut node = Node::start(Site::new(), "").await;
+    let mut node = Node::start(Machine::new(), "").await;
     Accounts::create(std::slice::from_ref(&node.member), "app", 100, 100).await;
     // A key file in the environment never gets in the way of a released script.
     node.ok("holdfast init --key-file other.key");
@@ -426,16 +430,16 @@ async fn authentication_is_turned_on_while_a_job_runs() {
     // The job cannot finish before the switch: its only member is stopped.
     let member = address();
     let serve = format!("mvcc serve --data-dir ./slow --listen {member}");
-    let slow = node.site.start("slow", &serve);
+    let slow = node.machine.start("slow", &serve);
     logs(&slow, "listens").await;
     Accounts::create(std::slice::from_ref(&member), "app", 100, 100).await;
     node.ok(&format!("holdfast source add slow {member}"));
     slow.freeze(true);
     let submit = "holdfast backup slow INTO ./backups --detach --json";
-    let job = node.site.ok(&node.line(submit)).json()["job"].to_string();
+    let job = node.machine.ok(&node.line(submit)).json()["job"].to_string();
 
     let before = node
-        .site
+        .machine
         .ok(&node.line(&format!("holdfast status --security --json {KEY}")))
         .json();
     assert_eq!(before["users_without_roles"][0], "ann");
@@ -460,20 +464,20 @@ async fn authentication_is_turned_on_while_a_job_runs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_beyond_loopback_says_that_it_is_open() {
-    let (site, near, metrics) = (Site::new(), address(), address());
+    let (machine, near, metrics) = (Machine::new(), address(), address());
     let everywhere = near.replace("127.0.0.1", "0.0.0.0");
     let arguments = format!(
         "start --single --data-dir ./data --key-file ./cluster.key --listen {everywhere} \
          --advertise {near} --metrics-addr {metrics}"
     );
-    let process = site.start("node", &arguments);
+    let process = machine.start("node", &arguments);
     logs(&process, "can copy and remove backups").await;
     logs(&process, "metrics are at").await;
     let look = format!(
         "holdfast status --coordinator {near} {KEY}; curl -s --noproxy '*' http://{metrics}/metrics"
     );
     let is_open = || {
-        let seen = site.ok(&look).stdout;
+        let seen = machine.ok(&look).stdout;
         let mut gauges = seen
             .lines()
             .filter(|line| line.starts_with("holdfast_open"));
@@ -483,7 +487,7 @@ async fn a_coordinator_beyond_loopback_says_that_it_is_open() {
         )
     };
     assert_eq!(is_open(), (true, true));
-    site.ok(&format!(
+    machine.ok(&format!(
         "holdfast setting set require_authentication 1 --coordinator {near} {KEY}"
     ));
     assert_eq!(is_open(), (false, false));
@@ -492,20 +496,20 @@ async fn a_coordinator_beyond_loopback_says_that_it_is_open() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secure_coordinators_are_initialised_with_their_key() {
     for (start, init) in [("--secure", "--members 1=ADDRESS"), ("", "--secure")] {
-        let (site, listen) = (Site::new(), address());
+        let (machine, listen) = (Machine::new(), address());
         let arguments = format!(
             "start --role coordinator --data-dir ./data --key-file ./cluster.key \
              --listen {listen} {start}"
         );
-        let process = site.start("node", &arguments);
+        let process = machine.start("node", &arguments);
         logs(&process, "coordinator listens").await;
         let holdfast = format!("holdfast --coordinator {listen}");
         let init = format!("{holdfast} init {}", init.replace("ADDRESS", &listen));
         if !start.is_empty() {
-            site.fails(&init, 9, "key");
+            machine.fails(&init, 9, "key");
         }
-        site.ok(&format!("{init} {KEY}"));
-        site.fails(&format!("{holdfast} job list"), 9, "");
-        site.ok(&format!("{holdfast} job list {KEY}"));
+        machine.ok(&format!("{init} {KEY}"));
+        machine.fails(&format!("{holdfast} job list"), 9, "");
+        machine.ok(&format!("{holdfast} job list {KEY}"));
     }
 }

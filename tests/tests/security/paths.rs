@@ -11,7 +11,7 @@ use object_store::ObjectStoreExt;
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use crate::certs::site::{Site, address, client};
+use crate::certs::machine::{Machine, address, client};
 
 #[tokio::test]
 async fn links_and_encodings_do_not_lead_out_of_a_directory() {
@@ -79,25 +79,25 @@ async fn links_and_encodings_do_not_lead_out_of_a_directory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_coordinators_and_workers_follow_the_switch() {
-    let (site, listen) = (Site::new(), address());
+    let (machine, listen) = (Machine::new(), address());
     let both = "--key-file ./cluster.key --external-io-dir ./shared";
-    let _coordinator = site.start(
+    let _coordinator = machine.start(
         "coordinator",
         &format!(
             "start --role coordinator --data-dir ./data --listen {listen} {both} \
              --external-io-allow-dir ./coordinator-only"
         ),
     );
-    let _worker = site.start(
+    let _worker = machine.start(
         "worker",
         &format!(
             "start --role worker --worker-id w1 --join {listen} --work-dir ./work {both} \
              --external-io-allow-file ./allowed"
         ),
     );
-    let root = client(site.key_net("cluster.key").await, &listen);
+    let root = client(machine.key_net("cluster.key").await, &listen);
     let holdfast = format!("HOLDFAST_KEY_FILE=cluster.key HOLDFAST_COORDINATOR={listen} holdfast");
-    site.ok(&format!("{holdfast} init"));
+    machine.ok(&format!("{holdfast} init"));
     eventually("the worker connects", || async {
         root.cluster_status().await.ok()?.workers.pop()
     })
@@ -107,19 +107,19 @@ async fn running_coordinators_and_workers_follow_the_switch() {
     for source in ["allowed", "private"] {
         let (dsn, file) = (
             server.dsn("postgres"),
-            site.path(&format!("{source}/ca.pem")),
+            machine.path(&format!("{source}/ca.pem")),
         );
-        site.ok(&format!(
+        machine.ok(&format!(
             "{holdfast} source add {source} --member 'm={dsn}?sslrootcert={file}'"
         ));
     }
     let backup = |source: &str, into: &str| format!("{holdfast} backup {source} INTO {into}");
-    site.ok(&backup("private", "./anywhere"));
+    machine.ok(&backup("private", "./anywhere"));
 
-    site.ok(&format!("{holdfast} setting set require_authentication 1"));
-    site.fails(&backup("allowed", "./new"), 4, "--external-io-allow-dir");
-    site.ok("test ! -e new");
-    site.fails(
+    machine.ok(&format!("{holdfast} setting set require_authentication 1"));
+    machine.fails(&backup("allowed", "./new"), 4, "--external-io-allow-dir");
+    machine.ok("test ! -e new");
+    machine.fails(
         &format!("{holdfast} backups list ./anywhere"),
         4,
         "--external-io-allow-dir",
@@ -128,14 +128,14 @@ async fn running_coordinators_and_workers_follow_the_switch() {
         ("allowed", "./coordinator-only", "--external-io-allow-dir"),
         ("private", "./shared/private", "--external-io-allow-file"),
     ] {
-        let output = type_line(site.path("").as_ref(), &backup(source, into));
+        let output = type_line(machine.path("").as_ref(), &backup(source, into));
         assert!(
             output.code != 0 && output.stderr.contains(flag),
             "{output:?}"
         );
     }
-    site.ok(&backup("allowed", "nodelocal://self/shop"));
+    machine.ok(&backup("allowed", "nodelocal://self/shop"));
 
-    site.ok(&format!("{holdfast} setting set require_authentication 0"));
-    site.ok(&backup("private", "./new"));
+    machine.ok(&format!("{holdfast} setting set require_authentication 0"));
+    machine.ok(&backup("private", "./new"));
 }

@@ -17,7 +17,8 @@ const RETIRED_NAMES: &str = "Answer Answers Asked Beside Cached Chosen Found Gat
     Rooms Running Said Seen Sent Shared Shop Site Standing Standings Started Stretch Wanted Watched";
 
 /// The forbidden phrases in lower case, each with what to do instead.
-const RETIRED_PHRASES: [(&str, &str); 3] = [
+const RETIRED_PHRASES: [(&str, &str); 4] = [
+    ("/// which.", "name the item"),
     ("model system", "say CockroachDB"),
     ("cockroachdb-backup.md", "give the fact in place"),
     ("/// see the module.", "say what the item is"),

@@ -238,7 +238,7 @@ fn check_all_there(plan: &RestorePlan, target: &Target) -> Result<(), Fault> {
 }
 
 /// Maps each member of a plan to the chosen member, or to the one with the same name, or else to
-/// the only other one in the same locality.
+/// the first other one in the same locality.
 ///
 /// # Errors
 /// `FailedPrecondition` for a member without a counterpart. `NotFound` for a chosen member that

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::site::{Site, address, client, logs};
+use super::machine::{Machine, address, client, logs};
 
 const ROW: &str = "canary-row-of-a-customer";
 const PASSWORD: &str = "canary-password-of-a-source";
@@ -77,7 +77,7 @@ async fn record(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, streams: Stream
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_capture_of_a_backup_has_no_row_and_no_password() {
-    let site = Site::new();
+    let machine = Machine::new();
     let key = "--key-file ./cluster.key";
     let relays = [Relay::start().await, Relay::start().await];
     let (member, keyless) = (Relay::start().await, Relay::start().await);
@@ -88,26 +88,26 @@ async fn a_capture_of_a_backup_has_no_row_and_no_password() {
              --listen {} --advertise {}",
             relay.behind, relay.address
         );
-        processes.push(site.start(&format!("c{node}"), &arguments));
+        processes.push(machine.start(&format!("c{node}"), &arguments));
     }
     for (name, relay, key) in [("member", &member, key), ("keyless", &keyless, "")] {
         let arguments = format!(
             "mvcc serve --data-dir ./{name} --listen {} {key}",
             relay.behind
         );
-        let process = site.start(name, &arguments);
+        let process = machine.start(name, &arguments);
         logs(&process, "listens").await;
         processes.push(process);
         let flags = format!("--member {} {key}", relay.address);
-        site.ok(&format!("holdfast mvcc create-table app.t {flags}"));
-        site.ok(&format!("holdfast mvcc put app.t {ROW} {ROW} {flags}"));
+        machine.ok(&format!("holdfast mvcc create-table app.t {flags}"));
+        machine.ok(&format!("holdfast mvcc put app.t {ROW} {ROW} {flags}"));
     }
     assert!(keyless.saw(ROW), "without TLS, a relay sees rows");
     for process in &processes {
         logs(process, "listens").await;
     }
 
-    let api = client(site.key_net("cluster.key").await, &relays[0].address);
+    let api = client(machine.key_net("cluster.key").await, &relays[0].address);
     let members = (1..).zip(&relays).map(|(node, relay)| v1::MemberAddress {
         node,
         address: relay.address.clone(),
@@ -119,7 +119,7 @@ async fn a_capture_of_a_backup_has_no_row_and_no_password() {
     api.init_cluster(init).await.expect("a cluster");
     let join = &relays[1].address;
     let worker = format!("start --role worker --worker-id w --join {join} --work-dir ./w {key}");
-    processes.push(site.start("worker", &worker));
+    processes.push(machine.start("worker", &worker));
     eventually("the worker connects", || async {
         api.cluster_status().await.ok()?.workers.pop()
     })
@@ -146,7 +146,7 @@ async fn a_capture_of_a_backup_has_no_row_and_no_password() {
             }],
         };
         api.register_source(request).await.expect("a source");
-        let job = site.back_up(&api, kind).await;
+        let job = machine.back_up(&api, kind).await;
         assert!(job.bytes_written > 0, "{job:?}");
     }
     for relay in relays.iter().chain([&member]) {

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-pub(crate) struct Site(TempDir);
+pub(crate) struct Machine(TempDir);
 
-impl Site {
+impl Machine {
     /// Makes the directory, with the key in `cluster.key`.
     pub(crate) fn new() -> Self {
-        let site = Self(tempfile::tempdir().expect("a directory"));
-        site.ok("holdfast init --key-file cluster.key");
-        site
+        let machine = Self(tempfile::tempdir().expect("a directory"));
+        machine.ok("holdfast init --key-file cluster.key");
+        machine
     }
 
     pub(crate) fn path(&self, name: &str) -> String {
