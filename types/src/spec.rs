@@ -16,7 +16,6 @@ use crate::position::{AsOf, Hlc, Position};
 use crate::restore_options::RestoreOptions;
 use crate::source::{DatabaseName, MemberRecord, TableName, Target};
 use crate::source_kind::SourceKind;
-use crate::time::Timestamp;
 
 /// Which layer a backup writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
