@@ -89,7 +89,10 @@ impl Replica {
 
     /// Replicates a command, which may be a retry.
     pub(crate) async fn propose_command(&self, command: &Command) -> Result<Outcome, Fault> {
-        self.check_level(&command.action)?;
+        // A coordinator of an earlier release would stop at a command that it cannot decode.
+        if !self.all_decode() && command.action.level() > 0 {
+            self.await_upgrade().await?;
+        }
         let began = self.env.clock.monotonic();
         let outcome = self.node.propose(command).await;
         if outcome.is_ok() {
@@ -113,14 +116,15 @@ impl Replica {
         *self.older.lock().unwrap_or_else(PoisonError::into_inner) = older;
     }
 
-    /// Refuses an action that a coordinator of an earlier release cannot decode, because that
-    /// coordinator would stop at it.
-    fn check_level(&self, action: &Action) -> Result<(), Fault> {
-        let older = *self.older.lock().unwrap_or_else(PoisonError::into_inner);
-        match older {
-            Some((node, level)) if action.level() > level => Err(runs_earlier_release(node)),
-            _ => Ok(()),
-        }
+    /// Returns whether every coordinator is known to decode the commands of this release.
+    pub(crate) fn all_decode(&self) -> bool {
+        self.is_upgraded() || self.members().len() == 1
+    }
+
+    /// Returns a coordinator that has reported an earlier release.
+    pub(crate) fn older(&self) -> Option<NodeId> {
+        let older = self.older.lock().unwrap_or_else(PoisonError::into_inner);
+        older.map(|(node, _)| node)
     }
 
     /// Logs only when proposals begin to fail and when they recover, because callers retry
@@ -182,7 +186,7 @@ impl Replica {
         if self.is_upgraded() {
             return Ok(());
         }
-        if let Some((node, _)) = *self.older.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(node) = self.older() {
             return Err(runs_earlier_release(node));
         }
         let mut applied = self.applied();

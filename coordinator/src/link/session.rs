@@ -4,7 +4,7 @@ use holdfast_ledger::{Checkpoint, Report, ReportBody};
 use holdfast_proto::{
     CheckAnswer, HoldAnswer, Lease, LeaseReport, LeaseReportBody, fault_to_wire, v1, wire_to_fault,
 };
-use holdfast_types::{ErrorCode, Fault, WorkerId};
+use holdfast_types::{ErrorCode, Fault, NodeId, WorkerId};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -398,6 +398,14 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
             }
         }
         LeaseReportBody::Done { rows, fingerprint } => ReportBody::Done { rows, fingerprint },
+        LeaseReportBody::Notes { problems, .. }
+            if !problems.is_empty() && !core.replica.all_decode() =>
+        {
+            for_earlier_release(core.replica.older(), &problems[0])
+        }
+        LeaseReportBody::Held { .. } if !core.replica.all_decode() => {
+            for_earlier_release(core.replica.older(), "the database has very many tables")
+        }
         LeaseReportBody::Notes { notes, problems } => ReportBody::Notes { notes, problems },
         LeaseReportBody::Held { relations } => ReportBody::Held { relations },
         LeaseReportBody::Released => ReportBody::Released,
@@ -414,5 +422,31 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
         task: report.lease.task,
         epoch: report.lease.epoch,
         body,
+    }
+}
+
+/// Replaces a report that a coordinator of an earlier release cannot decode. The job fails, as it
+/// would in that release. If no such coordinator is known, as in the first seconds of a cluster,
+/// the task is only repeated.
+fn for_earlier_release(older: Option<NodeId>, reason: &str) -> ReportBody {
+    let Some(node) = older else {
+        return ReportBody::Released;
+    };
+    let hint = format!("coordinator {node} runs a release that cannot record this: upgrade it");
+    let fault = Fault::new(ErrorCode::FailedPrecondition, reason).hint(hint);
+    ReportBody::Failed { fault }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_is_never_dropped_during_an_upgrade() {
+        assert_eq!(for_earlier_release(None, "no table"), ReportBody::Released);
+        let ReportBody::Failed { fault } = for_earlier_release(Some(NodeId(3)), "no table") else {
+            panic!("the task must fail");
+        };
+        assert_eq!((&*fault.message, fault.is_retryable()), ("no table", false));
     }
 }
