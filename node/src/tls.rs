@@ -171,7 +171,9 @@ impl Tls {
         (Arc::clone(&current.settings), self.generation())
     }
 
-    fn generation(&self) -> u64 {
+    /// Returns a number that increases whenever an authority loses its trust.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
         self.0.generation.load(Ordering::Relaxed)
     }
 }

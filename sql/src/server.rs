@@ -225,6 +225,8 @@ async fn accept(
 async fn serve(connection: Connection, shared: Arc<ServerContext>) {
     let peer = connection.peer;
     let mut wire = Wire::new(connection.socket);
+    let generation = || shared.tls.as_ref().map(Tls::generation);
+    let trusted = generation();
     let starting = startup::start(&mut wire, &shared, &peer);
     let started = tokio::select! {
         biased;
@@ -237,7 +239,18 @@ async fn serve(connection: Connection, shared: Arc<ServerContext>) {
     tracing::debug!(%peer, user = ?started.session.user, "an SQL session begins");
     // The span identifies the requester in log lines about changes.
     let span = tracing::info_span!("sql", by = %peer, user = ?started.session.user);
+    let has_certificate = matches!(wire.client(), holdfast_env::Identity::User(_));
     let session = ClientConnection::new(wire, Arc::clone(&shared), started);
-    session.run().instrument(span).await;
+    // The client's certificate may come from an authority that is removed later.
+    let distrusted = async {
+        while generation() == trusted {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = distrusted, if has_certificate => {}
+        _ = session.run().instrument(span) => {}
+    }
     tracing::debug!(%peer, "an SQL session has ended");
 }

@@ -336,6 +336,20 @@ async fn a_client_certificate_names_its_user_on_both_ports() {
     assert_eq!(node.ok(&ask("ann", "ann")), "ann");
     node.fails(&ask("boss", "ann"), 2, "no password supplied");
     node.fails(&ask("bob", "bob"), 2, "FATAL");
+
+    // A session ends when its certificate's authority is replaced.
+    for command in ["create-ca", "create-node 127.0.0.1"] {
+        node.ok(&format!(
+            "holdfast cert {command} --certs-dir new --ca-key new.key"
+        ));
+    }
+    let script = r"'SELECT 4711;' '\! cp new/* certs/' 'SELECT 1 \watch 0.2'";
+    let psql = node.psql("user=ann sslcert=certs/client.ann.crt sslkey=certs/client.ann.key");
+    node.fails(
+        &format!(r"printf '%s\n' {script} | timeout 60 env {psql}"),
+        2,
+        "4711",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
