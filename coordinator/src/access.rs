@@ -14,6 +14,7 @@ pub(crate) mod manage;
 mod prefix;
 mod rights;
 mod rule;
+mod shares;
 pub(crate) mod status;
 pub(crate) mod switch;
 mod throttle;
@@ -26,11 +27,14 @@ use tokio::sync::Semaphore;
 pub use audit::AuditSink;
 pub(crate) use guard::Guard;
 pub(crate) use rights::Session;
+pub(crate) use shares::HostShares;
 
 use crate::core::Core;
 
 /// Logins that may wait for the leader, a password hash or their turn at once.
 const MAX_SLOW_LOGINS: usize = 256;
+/// The part of them that one address may have.
+const MAX_SLOW_LOGINS_OF_HOST: usize = 64;
 /// Passwords that are hashed at once.
 const MAX_HASHES: usize = 2;
 
@@ -42,6 +46,7 @@ pub(crate) struct Access {
     /// Authentication was required before the restart, and the ledger may not show that yet.
     required_before: AtomicBool,
     slow_logins: Semaphore,
+    slow_logins_of_hosts: HostShares,
     hashes: Arc<Semaphore>,
     throttle: Mutex<throttle::Throttle>,
     pending: Mutex<audit::Pending>,
@@ -57,6 +62,7 @@ impl Access {
             beyond_loopback: !holdfast_env::is_loopback(address),
             required_before: AtomicBool::new(required_before),
             slow_logins: Semaphore::new(MAX_SLOW_LOGINS),
+            slow_logins_of_hosts: HostShares::new(MAX_SLOW_LOGINS_OF_HOST),
             hashes: Arc::new(Semaphore::new(MAX_HASHES)),
             throttle: Mutex::default(),
             pending: Mutex::default(),

@@ -2,10 +2,10 @@
 //! leader actor runs behind it.
 
 use holdfast_collection::StoreProvider;
-use holdfast_env::Env;
+use holdfast_env::{Env, Identity};
 use holdfast_keys::KeyService;
 use holdfast_ledger::Ledger;
-use holdfast_proto::{DESCRIPTORS, NodesOnly, incoming};
+use holdfast_proto::{DESCRIPTORS, NodesOnly, Peer, fault_to_status, incoming};
 use holdfast_raft::{KeyCheck, Participation, RaftNode};
 use holdfast_types::{ErrorCode, Fault};
 use std::fmt;
@@ -13,9 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tonic::Request;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic_health::server::HealthReporter;
 
+use crate::access::HostShares;
 use crate::access::{self, Access};
 use crate::actors::leader::Leader;
 use crate::api::{ControlService, Coordinator, Peers, init_cluster, watch_peers};
@@ -36,6 +40,10 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_STREAMS: u32 = 1024;
 /// The maximum size of a request's headers, in bytes.
 const MAX_HEADERS: u32 = 16 * 1024;
+/// The largest request to the health and reflection services, in bytes. Anybody may call them.
+const MAX_QUERY: usize = 1024;
+/// The control requests that one address may be sending at once.
+const MAX_UNREAD: usize = 256;
 /// How long streams get to end by themselves at shutdown.
 const GRACE: Duration = Duration::from_millis(500);
 /// The pause between two attempts to create the cluster that a node is configured to create.
@@ -125,14 +133,19 @@ fn serve(
         .http2_max_header_list_size(MAX_HEADERS)
         .add_service(nodes.guard(core.replica.node().service()))
         .add_service(WorkerLinkService::new(Arc::clone(core), nodes).into_server())
-        .add_service(control.into_server())
-        .add_service(health);
+        .add_service(InterceptedService::new(
+            control.into_server(),
+            limit_unread(),
+        ))
+        .add_service(health.max_decoding_message_size(MAX_QUERY));
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1();
     match reflection {
-        Ok(reflection) => router = router.add_service(reflection),
+        Ok(reflection) => {
+            router = router.add_service(reflection.max_decoding_message_size(MAX_QUERY));
+        }
         // The descriptors are built in, so this is a defect. It should not stop the cluster.
         Err(error) => tracing::error!(%error, "no reflection"),
     }
@@ -146,6 +159,24 @@ fn serve(
             tracing::error!(%node, %error, "the server has failed");
         }
     })
+}
+
+/// Bounds the memory that one address can occupy. A request is buffered whole before its
+/// credentials are checked.
+fn limit_unread() -> impl Interceptor + Clone {
+    let shares = Arc::new(HostShares::new(MAX_UNREAD));
+    move |mut request: Request<()>| {
+        let peer = Peer::of(&request);
+        if *peer.identity.get() != Identity::Node {
+            let share = shares.take(&peer.address).ok_or_else(|| {
+                let message = "this address has too many requests in flight";
+                let fault = Fault::new(ErrorCode::ResourceExhausted, message);
+                fault_to_status(&fault.hint("try again in a moment"))
+            })?;
+            request.extensions_mut().insert(share);
+        }
+        Ok(request)
+    }
 }
 
 /// Reports this node as serving while it knows a leader, so that a load balancer avoids a

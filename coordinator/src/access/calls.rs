@@ -253,7 +253,18 @@ impl ControlApi for Guard {
         .with("keep", &it.keep)
         .with("keep_fulls", it.keep_fulls)
         .target(&it.target);
-        self.run(rule, self.inner.create_schedule(it)).await
+        let label = it.label.clone();
+        let (answer, rights) = self.run_for(rule, self.inner.create_schedule(it)).await?;
+        // Otherwise the caller would believe in backups that nobody takes.
+        let is_hidden = self.core().replica.read(|ledger| {
+            let mut namesakes = ledger.schedules().filter(|it| it.label == label);
+            !namesakes.any(|it| rights.sees(it.template.source.as_str()))
+        });
+        if answer.existed && is_hidden && !rights.is_admin() {
+            let message = "a schedule of another source has this label";
+            return Err(Fault::new(ErrorCode::AlreadyExists, message).hint("choose another one"));
+        }
+        Ok(answer)
     }
 
     async fn alter_schedule(

@@ -15,6 +15,7 @@ use tonic::metadata::MetadataMap;
 use super::call::CALLER;
 use super::guard::{confirm, is_current};
 use super::rights::{Subject, not_accepted};
+use super::shares::Share;
 use super::{Guard, Session, audit, lock};
 use crate::api::{Coordinator, PASSED_ON, users};
 use crate::core::Core;
@@ -117,7 +118,7 @@ async fn authenticate(core: &Core, origin: Origin, proof: Proof) -> Result<Sessi
     let is_in_ledger = !session.subject.is_anonymous() && session.subject != Subject::Root;
     if is_in_ledger && (rights.is_err() || !is_current(core)) {
         // The user or token may be newer, or older, than this coordinator's state.
-        let _permit = slow_login(core)?;
+        let _permit = slow_login(core, &session)?;
         confirm(core).await?;
         rights = session.subject.rights(core);
     }
@@ -140,7 +141,7 @@ async fn subject_of(
             let now = core.env.clock.monotonic();
             let wait = lock(&core.access.throttle).wait(&user, session.host(), now);
             let matched = match wait {
-                Some(_) => check_password(core, &user, password).await?,
+                Some(_) => check_password(core, session, &user, password).await?,
                 None => return Err(refuse_password(core, session, &user, too_many())),
             };
             conclude(core, session, &user, matched).await
@@ -151,10 +152,11 @@ async fn subject_of(
 /// Returns the verifier that the password fits. An unknown user takes as long as a known one.
 async fn check_password(
     core: &Core,
+    session: &Session,
     user: &str,
     password: Secret,
 ) -> Result<Option<ScramVerifier>, Fault> {
-    let _permit = slow_login(core)?;
+    let _permit = slow_login(core, session)?;
     confirm(core).await?;
     let Some(Credential { verifier, .. }) = users::credential(core, user)? else {
         return Ok(None);
@@ -203,14 +205,20 @@ async fn conclude(
     result
 }
 
-fn slow_login(core: &Core) -> Result<SemaphorePermit<'_>, Fault> {
-    core.access.slow_logins.try_acquire().map_err(|_| {
-        Fault::new(
-            ErrorCode::ResourceExhausted,
-            "too many logins are under way",
-        )
-        .hint("try again in a moment")
-    })
+fn slow_login<'a>(
+    core: &'a Core,
+    session: &Session,
+) -> Result<(Share, SemaphorePermit<'a>), Fault> {
+    let share = core.access.slow_logins_of_hosts.take(&session.address);
+    share
+        .zip(core.access.slow_logins.try_acquire().ok())
+        .ok_or_else(|| {
+            Fault::new(
+                ErrorCode::ResourceExhausted,
+                "too many logins are under way",
+            )
+            .hint("try again in a moment")
+        })
 }
 
 fn too_many() -> Fault {

@@ -8,6 +8,7 @@ use holdfast_keys::KmsUri;
 use holdfast_ledger::AllowedStore;
 use holdfast_types::{ErrorCode, Fault, SourceName};
 use percent_encoding::percent_decode_str;
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use url::Url;
 use zeroize::Zeroizing;
@@ -146,23 +147,21 @@ pub(super) fn check(
         let stores = stores.filter(|it| fits(it.source.as_ref().map(SourceName::as_str)));
         stores.map(|store| store.prefix.clone()).collect()
     });
-    let mut allowed: Vec<ComparableUri> = prefixes
+    let allowed: Vec<ComparableUri> = prefixes
         .iter()
         .filter_map(|it| ComparableUri::read(it))
         .collect();
-    let mut has_addresses = false;
+    // Jobs and sources show a store by its address, and users paste that back.
+    let addresses = LazyCell::new(|| {
+        let stores = prefixes.iter().map(|it| Collection::to_read(core, it, &[]));
+        Vec::from_iter(stores.filter_map(|store| ComparableUri::read(&store.ok()?.to_string())))
+    });
     for uri in uris {
         let place = ComparableUri::read(uri);
         let is_in = |allowed: &[ComparableUri]| {
             (place.as_ref()).is_some_and(|place| allowed.iter().any(|it| it.covers(place)))
         };
-        if !is_in(&allowed) && !std::mem::replace(&mut has_addresses, true) {
-            // Jobs and sources show a store by its address, and users paste that back.
-            let stores = prefixes.iter().map(|it| Collection::to_read(core, it, &[]));
-            allowed
-                .extend(stores.filter_map(|store| ComparableUri::read(&store.ok()?.to_string())));
-        }
-        if !is_in(&allowed) {
+        if !(is_in(&allowed) || is_bare_address(uri) && is_in(&addresses)) {
             let needed = format!("an admin to allow {} for the source", shown(uri));
             return Err(rights.denied(needed).hint(
                 "`holdfast store list` shows what is allowed; parameters other than credentials must match too",
@@ -170,6 +169,12 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Whether a URI only names a store. With credentials of its own, it could drop parameters that the
+/// admin required, such as the region or an object lock.
+fn is_bare_address(uri: &str) -> bool {
+    matches!(uri.parse(), Ok(Reference::Store(store)) if store.is_address())
 }
 
 /// Whether an allowed store leads through this connection.
@@ -198,6 +203,14 @@ mod tests {
     fn covers(prefix: &str, uri: &str) -> bool {
         let prefix = ComparableUri::read(&normalize(prefix).expect(prefix)).expect(prefix);
         ComparableUri::read(uri).is_some_and(|place| prefix.covers(&place))
+    }
+
+    #[test]
+    fn an_address_with_credentials_is_not_bare() {
+        assert!(is_bare_address("s3://b/x"));
+        assert!(!is_bare_address(
+            "s3://b/x?AWS_ACCESS_KEY_ID=a&AWS_SECRET_ACCESS_KEY=s"
+        ));
     }
 
     #[test]

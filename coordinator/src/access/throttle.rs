@@ -103,13 +103,17 @@ impl Throttle {
 }
 
 fn keys(user: &str, host: &str) -> [Key; 2] {
-    // One machine can have a whole /64 of IPv6 addresses.
-    let host = match host.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
-        Ok(IpAddr::V6(ip)) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).to_string(),
-        _ => host.to_owned(),
-    };
+    let host = network(host);
     let user = Digest::of(user.as_bytes());
     [(host.clone(), Some(user)), (host, None)]
+}
+
+/// Returns what counts as one client address. One machine can have a whole /64 of IPv6 addresses.
+pub(super) fn network(host: &str) -> String {
+    match host.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
+        Ok(IpAddr::V6(ip)) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).to_string(),
+        _ => host.to_owned(),
+    }
 }
 
 #[cfg(test)]

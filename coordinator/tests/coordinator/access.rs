@@ -351,6 +351,15 @@ fn a_role_on_one_source_reaches_nothing_of_another() {
         assert_eq!(code(all.alter_schedule(alter(None)).await), DENIED);
         assert_eq!(code(bank.alter_schedule(alter(Some(1))).await), DENIED);
 
+        let namesake = v1::CreateScheduleRequest {
+            source: "shop".to_owned(),
+            label: "mine".to_owned(),
+            if_not_exists: true,
+            ..schedule()
+        };
+        let hidden = shop.create_schedule(namesake).await;
+        assert_eq!(code(hidden), Some(ErrorCode::AlreadyExists));
+
         let jobs = shop.list_jobs(v1::ListJobsRequest::default()).await;
         assert_eq!(jobs.expect("jobs").jobs, []);
         assert_eq!(shop.list_schedules().await.expect("listed").schedules, []);
