@@ -77,7 +77,7 @@ impl Cli {
 
 #[derive(Debug, Args)]
 pub(crate) struct Globals {
-    /// Coordinators to connect to, tried in order until one answers. Default: 127.0.0.1:7420
+    /// Coordinators to try in turn. Default: 127.0.0.1:7420
     #[arg(
         long,
         global = true,
@@ -87,7 +87,7 @@ pub(crate) struct Globals {
     )]
     pub(crate) coordinator: Vec<String>,
 
-    /// Print JSON instead of text: one document, or one per line when watching
+    /// Print JSON; one line per update when watching
     #[arg(long, global = true)]
     pub(crate) json: bool,
 

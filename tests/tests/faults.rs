@@ -399,9 +399,8 @@ async fn a_worker_with_another_key_is_sent_away() {
     assert_eq!(stranger.wait(Duration::from_secs(20)), 4);
     let said = stranger.log();
     for word in [
-        "stranger",
-        "coordinator 1",
-        "different cluster keys",
+        "was not issued by the cluster key",
+        "other.key",
         "--key-file",
     ] {
         assert!(said.contains(word), "{word}: {said}");

@@ -142,6 +142,8 @@ impl Oracle {
             command.push(word.clone());
             help = self.help(&command)?;
         }
+        // Every command takes the flags for credentials, but only this one's help lists them.
+        help += &self.help(&["whoami".to_owned()]).unwrap_or_default();
         words
             .iter()
             .filter_map(|word| word.split('=').next())
@@ -172,14 +174,18 @@ fn ask(path: &Path, command: &[String]) -> Option<String> {
         .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Returns the names under `Commands:` in a clap help text.
+/// Returns the names under `Commands:` in a clap help text, and those in its line `Access:`.
 fn subcommands(help: &str) -> Vec<String> {
+    let access = help
+        .lines()
+        .filter_map(|line| line.strip_prefix("Access: "));
     help.lines()
         .skip_while(|line| line.trim() != "Commands:")
         .skip(1)
         .take_while(|line| !line.trim().is_empty())
         .filter(|line| line.starts_with("  ") && !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next())
+        .chain(access.flat_map(|names| names.split(", ")))
         .map(ToOwned::to_owned)
         .collect()
 }
