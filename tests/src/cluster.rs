@@ -279,6 +279,17 @@ impl Cluster {
             }
         })
         .await;
+        // A node that misses the founding vote joins as a newcomer. Until it has caught up, the
+        // cluster cannot afford to lose another node.
+        for address in self.coordinator_addresses.chunks(1) {
+            let client = GrpcClient::new(Env::system(), address, ClientOptions::default());
+            let client = client.expect("an address");
+            eventually("every coordinator votes", || async {
+                let status = client.cluster_status().await.ok()?;
+                (status.applied_index > 0 && !status.catching_up).then_some(())
+            })
+            .await;
+        }
         let expected = self.shape.zones * self.shape.workers_per_zone;
         eventually("all workers are registered", || async {
             let status = self.client.cluster_status().await.ok()?;

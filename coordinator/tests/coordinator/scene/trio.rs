@@ -46,6 +46,14 @@ impl Trio {
             .await
             .expect("founded");
         trio.leader().await;
+        // A node that misses the founding vote counts only once it has caught up.
+        for node in trio.nodes.values() {
+            until("every node votes", || async {
+                let status = node.api().cluster_status().await.ok()?;
+                (status.applied_index > 0 && !status.catching_up).then_some(())
+            })
+            .await;
+        }
         trio
     }
 
