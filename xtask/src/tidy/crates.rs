@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The allowed direct dependencies of each crate, outside tests. `*` allows everything, and nothing
 /// may depend on such a crate.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 28] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 29] = [
     ("types", &[]),
     ("ledger", &["types"]),
     ("format", &["types"]),
@@ -84,7 +84,8 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 28] = [
     ("tests", &["*"]),
     ("sql", &["client", "env", "node", "proto", "types"]),
     ("metrics", &["client", "env", "types"]),
-    ("console", &["client", "types"]),
+    ("console", &["client", "env", "types"]),
+    ("notify", &["env", "http", "types"]),
 ];
 
 /// Dependencies that are forbidden even indirectly.
