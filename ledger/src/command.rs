@@ -357,6 +357,8 @@ impl Action {
                 let added = [Setting::OutageLimit, Setting::RequireAuthentication];
                 u32::from(added.iter().any(|setting| setting.name() == name))
             }
+            // Release 0.1.0 would report the missing verifier as damage.
+            Self::PutUser { user, .. } if !user.has_password() => 1,
             // No user requests these.
             Self::Reports { .. }
             | Self::FormerHoldReleased { .. }

@@ -104,7 +104,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Target", &[]),
     ("TaskStep", &[]),
     ("Token", &[(NULL, "user created_by last_used")]),
-    ("User", &[]),
+    ("User", &[(NULL, "changed")]),
     ("UserGrant", &[(NULL, "source")]),
     ("Worker", &[(ID, "incarnation"), (NULL, "locality missing_since")]),
     ("WrapperKey", &[(NULL, "label kdf")]),

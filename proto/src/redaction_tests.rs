@@ -47,6 +47,7 @@ fn a_request_is_shown_without_its_uris() {
                 name: "shop".into(),
                 password: "canary".into(),
                 alter: false,
+                no_password: false,
             }
         ),
     ];

@@ -63,12 +63,20 @@ pub struct UserRecord {
     /// The name, unique in the cluster.
     pub name: UserName,
     /// The password's [`crate::ScramVerifier`] as text, sealed for the name. The password itself is
-    /// never stored.
+    /// never stored. Empty if the user has no password.
     pub sealed: SealedBytes,
     /// The time when the user was created.
     pub created_at: Timestamp,
-    /// The time when the password was set.
+    /// The time when the password was set or removed.
     pub changed_at: Timestamp,
+}
+
+impl UserRecord {
+    /// Whether the user can log in with a password.
+    #[must_use]
+    pub fn has_password(&self) -> bool {
+        !self.sealed.as_bytes().is_empty()
+    }
 }
 
 #[cfg(test)]

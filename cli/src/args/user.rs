@@ -11,6 +11,9 @@ pub(crate) struct UserArgs {
     /// are prompted on the terminal
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<String>,
+    /// Give the user no password; the user logs in with a client certificate
+    #[arg(long, conflicts_with = "password_file")]
+    pub(crate) no_password: bool,
 }
 
 #[derive(Debug, Subcommand)]

@@ -50,14 +50,17 @@ async fn put(
 ) -> Result<(), Fault> {
     // Validate the name before prompting.
     let name: UserName = arguments.name.parse()?;
-    let password = password::read(context, arguments.password_file.as_deref()).await?;
-    // The password never leaves this process. The coordinators receive only its verifier.
-    let verifier = verifier_of(&password, context.env.entropy.as_ref())?;
-    let request = v1::PutUserRequest {
+    let mut request = v1::PutUserRequest {
         name: name.to_string(),
-        password: verifier.to_string(),
+        password: String::new(),
         alter,
+        no_password: arguments.no_password,
     };
+    if !arguments.no_password {
+        let password = password::read(context, arguments.password_file.as_deref()).await?;
+        // The password never leaves this process. The coordinators receive only its verifier.
+        request.password = verifier_of(&password, context.env.entropy.as_ref())?.to_string();
+    }
     let view = UsersView::from(vec![api.put_user(request).await?]);
     context.output.result(&view, || view.text());
     Ok(())

@@ -24,7 +24,10 @@ impl UsersView {
             table.row([
                 user.name.clone(),
                 user.created.clone(),
-                user.changed.clone(),
+                match user.changed.as_str() {
+                    "" => "no password".to_owned(),
+                    changed => changed.to_owned(),
+                },
             ]);
         }
         match table.is_empty() {

@@ -4,24 +4,36 @@ use holdfast_client::Credential;
 use holdfast_ledger::{Action, Outcome};
 use holdfast_node::verifier_of;
 use holdfast_proto::v1;
-use holdfast_types::{Fault, Secret, UserName, UserRecord};
+use holdfast_types::{ErrorCode, Fault, SealedBytes, Secret, UserName, UserRecord};
 
 use crate::core::Core;
 use crate::replica::unexpected;
 
-/// Creates a user, or changes a user's password.
+/// Creates a user, or changes or removes a user's password.
 pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
     let password = Secret::new(request.password);
     let name: UserName = request.name.parse()?;
-    let entropy = core.env.entropy.clone();
-    // Hashing takes milliseconds by design.
-    let hashing = core
-        .env
-        .blocking(move || verifier_of(password.expose(), entropy.as_ref()));
-    let verifier = hashing.await?;
+    let sealed = match request.no_password {
+        false => {
+            let entropy = core.env.entropy.clone();
+            // Hashing takes milliseconds by design.
+            let hashing = core
+                .env
+                .blocking(move || verifier_of(password.expose(), entropy.as_ref()));
+            let verifier = hashing.await?;
+            core.config.cluster_key.seal_verifier(&name, &verifier)
+        }
+        true if password.expose().is_empty() => SealedBytes::default(),
+        true => {
+            let message = format!("user {name} is given both a password and no_password");
+            return Err(
+                Fault::new(ErrorCode::InvalidArgument, message).hint("set only one of them")
+            );
+        }
+    };
     let now = core.env.clock.now();
     let record = UserRecord {
-        sealed: core.config.cluster_key.seal_verifier(&name, &verifier),
+        sealed,
         created_at: now,
         changed_at: now,
         name: name.clone(),
@@ -34,7 +46,7 @@ pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::
         // Prefer the ledger's record if this node has applied it, because an update keeps the
         // creation time.
         Outcome::Done | Outcome::NoOp => Ok(v1::User {
-            changed: now.to_string(),
+            changed: view(&record).changed,
             ..(core.replica).read(|ledger| view(ledger.user(&name).unwrap_or(&record)))
         }),
         Outcome::Refused(fault) => Err(fault),
@@ -73,7 +85,8 @@ pub(crate) fn credential(core: &Core, user: &str) -> Result<Option<Credential>, 
     // Derive this for every name, so that the timing does not reveal which users exist. Decrypting
     // a real verifier takes only microseconds.
     let nobody = key.verifier_of_nobody(user);
-    Ok(Some(match found {
+    // A user without a password looks like an unknown one.
+    Ok(Some(match found.filter(UserRecord::has_password) {
         Some(record) => Credential {
             verifier: key.open_verifier(&record.name, &record.sealed)?,
             exists: true,
@@ -89,6 +102,9 @@ fn view(record: &UserRecord) -> v1::User {
     v1::User {
         name: record.name.to_string(),
         created: record.created_at.to_string(),
-        changed: record.changed_at.to_string(),
+        changed: match record.has_password() {
+            true => record.changed_at.to_string(),
+            false => String::new(),
+        },
     }
 }

@@ -74,6 +74,7 @@ fn put(name: &str, password: &str, alter: bool) -> v1::PutUserRequest {
         name,
         password,
         alter,
+        no_password: false,
     }
 }
 
@@ -223,6 +224,39 @@ fn a_restart_opens_no_window_and_the_sink_continues() {
         }));
         let expected = [r#""root" "set=max_jobs:7""#, r#""root" "set=max_jobs:8""#];
         assert_eq!(changes, expected);
+    });
+}
+
+#[test]
+fn a_user_without_a_password_logs_in_only_by_certificate() {
+    play(async {
+        let scene = two_sources().await;
+        let api = &scene.api;
+        let without = |password, alter| v1::PutUserRequest {
+            no_password: true,
+            ..put("ann", password, alter)
+        };
+        let both = api.put_user(without("pw", false)).await;
+        assert_eq!(code(both), Some(ErrorCode::InvalidArgument));
+        let made = api.put_user(without("", false)).await.expect("made");
+        assert_eq!(made.changed, "");
+        let granted = api.grant_role(role("ann", "viewer")).await;
+        granted.expect("granted");
+        scene.set("require_authentication", 1).await;
+
+        let certificate = Proof::Connection(Identity::User("ann".into()));
+        let ann = log_in(api, certificate).await.expect("a session");
+        ann.list_sources().await.expect("a viewer");
+        let with = async |text| log_in(api, Proof::Credentials(password("ann", text))).await;
+        assert_eq!(code(with("").await), STRANGER);
+
+        api.put_user(put("ann", "pw", true)).await.expect("set");
+        let session = with("pw").await.expect("a session");
+        api.put_user(without("", true)).await.expect("removed");
+        assert_eq!(code(session.list_sources().await), STRANGER);
+        assert_eq!(code(with("pw").await), STRANGER);
+        ann.list_sources().await.expect("the certificate works");
+        scene.handle.shutdown().await;
     });
 }
 

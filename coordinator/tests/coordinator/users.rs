@@ -11,6 +11,7 @@ fn put(name: &str, password: &str, alter: bool) -> v1::PutUserRequest {
         name: name.to_owned(),
         password: password.to_owned(),
         alter,
+        no_password: false,
     }
 }
 

@@ -9,17 +9,12 @@ use crate::syntax::ast::User;
 
 impl Execution<'_> {
     async fn put_user(&self, user: &User, alter: bool) -> Result<(), SqlError> {
-        let Some(password) = &user.password else {
-            return Err(SqlError::new(
-                state::FEATURE_NOT_SUPPORTED,
-                format!("user {} could not log in: a password is missing", user.name),
-            )
-            .hint("write CREATE USER … WITH PASSWORD '…'"));
-        };
+        let password = user.password.as_ref().map(|password| self.text(password));
         let request = v1::PutUserRequest {
             name: user.name.clone(),
-            password: self.text(password)?,
+            password: password.transpose()?.unwrap_or_default(),
             alter,
+            no_password: user.password.is_none(),
         };
         self.api().put_user(request).await?;
         Ok(())

@@ -306,6 +306,10 @@ const CANONICAL: &[(&str, &str)] = &[
         "CREATE USER IF NOT EXISTS \"Ann B\" WITH PASSWORD $1; ALTER USER ann WITH PASSWORD 'p'",
     ),
     (
+        "CREATE USER ann; ALTER USER ann PASSWORD NULL",
+        "CREATE USER ann WITH PASSWORD NULL; ALTER USER ann WITH PASSWORD NULL",
+    ),
+    (
         "DROP ROLE ann; DROP USER IF EXISTS ann; SHOW USERS",
         "DROP USER ann; DROP USER IF EXISTS ann; SHOW USERS",
     ),

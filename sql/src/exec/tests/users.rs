@@ -19,6 +19,17 @@ async fn users_are_made_altered_dropped_and_shown() {
             "PutUserRequest { name: \"ann\", alter: true",
             "ALTER ROLE",
         ),
+        ("CREATE USER bob", "no_password: true", "CREATE ROLE"),
+        (
+            "CREATE USER bob PASSWORD ''",
+            "no_password: false",
+            "CREATE ROLE",
+        ),
+        (
+            "ALTER USER ann PASSWORD NULL",
+            "no_password: true",
+            "ALTER ROLE",
+        ),
         ("DROP USER ann", "(\"drop_user\", \"ann\")", "DROP ROLE"),
     ] {
         let (answer, notices) = scene.run_with(sql, &[]).await;
@@ -46,7 +57,6 @@ async fn users_are_made_altered_dropped_and_shown() {
         ("CREATE USER ann PASSWORD 'x'", "42710"),
         ("ALTER USER bob PASSWORD 'x'", "42704"),
         ("DROP USER bob", "42704"),
-        ("CREATE USER bob", "0A000"),
     ] {
         assert_eq!(scene.error(sql).await.state, state, "{sql}");
     }

@@ -28,7 +28,7 @@ impl Parser<'_> {
             () if self.word("USER") || self.word("ROLE") => {
                 let if_not_exists = self.phrase("IF", "NOT EXISTS")?;
                 let name = self.name("the name of a user")?;
-                let password = self.password()?;
+                let password = self.password(true)?;
                 Ok(Statement::CreateUser(User {
                     name,
                     if_not_exists,
@@ -39,15 +39,17 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses an optional `[WITH] PASSWORD 'x'`.
-    fn password(&mut self) -> ParseResult<Option<super::super::expression::Str>> {
+    /// Parses `[WITH] PASSWORD {'x' | NULL}`. If `is_optional`, a missing clause means `NULL`.
+    fn password(
+        &mut self,
+        is_optional: bool,
+    ) -> ParseResult<Option<super::super::expression::Str>> {
         let has_with = self.word("WITH");
-        if self.word("PASSWORD") {
-            return self.text("a password").map(Some);
-        }
-        match has_with {
-            true => Err(self.unexpected()),
-            false => Ok(None),
+        match self.word("PASSWORD") {
+            true if self.word("NULL") => Ok(None),
+            true => self.text("a password").map(Some),
+            false if is_optional && !has_with => Ok(None),
+            false => Err(self.unexpected()),
         }
     }
 
@@ -140,14 +142,11 @@ impl Parser<'_> {
             }
             () if self.word("USER") || self.word("ROLE") => {
                 let name = self.name("the name of a user")?;
-                match self.password()? {
-                    Some(password) => Ok(Statement::AlterUser(User {
-                        name,
-                        if_not_exists: false,
-                        password: Some(password),
-                    })),
-                    None => Err(self.unexpected()),
-                }
+                Ok(Statement::AlterUser(User {
+                    name,
+                    if_not_exists: false,
+                    password: self.password(false)?,
+                }))
             }
             () => Err(self.unexpected()),
         }

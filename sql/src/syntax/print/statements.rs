@@ -36,7 +36,7 @@ impl Printer<'_, '_> {
                 self.put(" WITH PASSWORD ")?;
                 self.secret(password)
             }
-            None => Ok(()),
+            None => self.put(" WITH PASSWORD NULL"),
         }
     }
 
