@@ -12,6 +12,7 @@ mod guard;
 pub(crate) mod login;
 pub(crate) mod manage;
 mod prefix;
+mod refused_paths;
 mod rights;
 mod rule;
 mod shares;

@@ -222,7 +222,7 @@ pub(crate) fn shown(
 }
 
 /// Returns the stores of a job's collection, with their current access data.
-fn location_of(
+pub(crate) fn location_of(
     ledger: &Ledger,
     key: &ClusterKey,
     address: &str,

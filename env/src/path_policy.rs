@@ -19,6 +19,17 @@ pub enum PathUse {
     File,
 }
 
+impl PathUse {
+    /// The flag that allows a path for this use.
+    #[must_use]
+    pub fn flag(self) -> &'static str {
+        match self {
+            Self::Collection => "--external-io-allow-dir",
+            Self::File => "--external-io-allow-file",
+        }
+    }
+}
+
 /// Confines the paths in requests while the cluster requires authentication. A new policy confines
 /// nothing until [`PathPolicy::confine_while`] is called on it or on a clone.
 #[derive(Clone, Default)]
@@ -71,9 +82,22 @@ impl PathPolicy {
         if !self.is_confined() {
             return Ok(path.to_owned());
         }
-        let (allowed, what, flag) = match usage {
-            PathUse::Collection => (&self.directories, "directories", "allow-dir DIR"),
-            PathUse::File => (&self.files, "files", "allow-file FILE"),
+        self.check_confined(disk, path, usage)
+    }
+
+    /// Like [`PathPolicy::check`], as if paths were confined now.
+    ///
+    /// # Errors
+    /// As [`PathPolicy::check`].
+    pub fn check_confined(
+        &self,
+        disk: &dyn Disk,
+        path: &str,
+        usage: PathUse,
+    ) -> Result<String, Fault> {
+        let (allowed, what, value) = match usage {
+            PathUse::Collection => (&self.directories, "directories", "DIR"),
+            PathUse::File => (&self.files, "files", "FILE"),
         };
         let is_allowed = |resolved: &String| {
             let mut roots = allowed.iter().flat_map(|root| disk.resolve(root));
@@ -89,7 +113,8 @@ impl PathPolicy {
             )
             .hint(format!(
                 "the cluster requires authentication, so an admin must allow local paths: start \
-                 every process that needs this one with --external-io-{flag}"
+                 every process that needs this one with {} {value}",
+                usage.flag()
             ))
         })
     }

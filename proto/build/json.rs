@@ -80,6 +80,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ]),
     ("MemberResidency", &[(NULL, "locality")]),
     ("ProcessKeys", &[]),
+    ("RefusedPath", &[]),
     ("RestoredObject", &[]),
     ("RoleGrant", &[(NULL, "source")]),
     ("RoleResponse", &[]),

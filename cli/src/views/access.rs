@@ -157,6 +157,22 @@ pub(crate) fn security_text(status: &v1::SecurityStatusResponse) -> String {
     ]);
     let clients = table_or(&clients, "no client has come without credentials");
     let mut text = format!("{head}\n{coordinators}\n\n{clients}\n");
+    if !status.refused_paths.is_empty() {
+        let mut paths = Table::new(&["refused path", "used by", "coordinator", "needs"]);
+        for refused in &status.refused_paths {
+            paths.row([
+                refused.path.clone(),
+                refused.used_by.clone(),
+                refused.node.to_string(),
+                refused.flag.clone(),
+            ]);
+        }
+        text.push_str(&format!(
+            "\n{paths}\n\nThese paths are refused while authentication is required. Restart the \
+             coordinators with\nthe flag shown. Workers need the same directories, and are not \
+             checked here.\n"
+        ));
+    }
     if !status.authentication_required {
         text.push_str(
             "\nOnce every client has credentials and every user a role, require authentication:\n  \

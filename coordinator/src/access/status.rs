@@ -5,7 +5,7 @@ use holdfast_proto::v1;
 use holdfast_types::{Millis, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Session, lock};
+use super::{Session, lock, refused_paths};
 use crate::api::ask_peer;
 use crate::core::Core;
 
@@ -41,7 +41,8 @@ impl AnonymousClients {
 }
 
 /// This coordinator's own part.
-pub(crate) fn own(core: &Core) -> v1::SecurityStatusResponse {
+pub(crate) async fn own(core: &Core) -> v1::SecurityStatusResponse {
+    let refused_paths = refused_paths::list(core).await;
     let (node, now) = (core.config.raft.node.0, core.env.clock.now());
     let authentication_required = core.requires_authentication();
     let mut anonymous_clients = Vec::new();
@@ -73,6 +74,7 @@ pub(crate) fn own(core: &Core) -> v1::SecurityStatusResponse {
             let names = names.filter(|name| ledger.grants_of(name).is_none_or(BTreeSet::is_empty));
             names.map(ToString::to_string).collect()
         }),
+        refused_paths,
     }
 }
 
@@ -90,12 +92,13 @@ pub(crate) async fn of_cluster(core: &Core) -> v1::SecurityStatusResponse {
         )
     });
     let answers = join_all(questions).await;
-    let mut status = own(core);
+    let mut status = own(core).await;
     for (member, answer) in members.iter().zip(answers) {
         match answer {
             Some(answer) => {
                 status.coordinators.extend(answer.coordinators);
                 status.anonymous_clients.extend(answer.anonymous_clients);
+                status.refused_paths.extend(answer.refused_paths);
             }
             None => status.coordinators.push(v1::CoordinatorSecurity {
                 node: member.node.0,

@@ -558,7 +558,7 @@ impl ControlApi for Coordinator {
     async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
         Ok(match self.passes_on() {
             true => status::of_cluster(&self.core).await,
-            false => status::own(&self.core),
+            false => status::own(&self.core).await,
         })
     }
 }

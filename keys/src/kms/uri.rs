@@ -55,6 +55,16 @@ impl KmsUri {
         &self.label
     }
 
+    /// Returns the files on the coordinators that the URI names.
+    pub(crate) fn local_files(&self) -> Vec<String> {
+        match &self.service {
+            Service::Aws(_) | Service::Gcp(_) | Service::Azure(_) => Vec::new(),
+            Service::Vault(key) => key.local_files(),
+            #[cfg(feature = "pkcs11")]
+            Service::Pkcs11(key) => key.local_files(),
+        }
+    }
+
     /// Creates a client for the key.
     pub(crate) fn connect(
         &self,

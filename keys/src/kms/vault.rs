@@ -138,6 +138,10 @@ impl VaultKey {
         )
     }
 
+    pub(super) fn local_files(&self) -> Vec<String> {
+        self.certificates.iter().cloned().collect()
+    }
+
     pub(super) fn connect(
         &self,
         environment: &KmsEnvironment,
