@@ -83,6 +83,12 @@ fn account(encoded: &str) -> Result<String, Fault> {
     }
 }
 
+/// Returns the endpoint that a service account key names. The client uses it if the URI has none.
+fn endpoint_of(account: &str) -> Option<String> {
+    let json: serde_json::Value = serde_json::from_str(account).ok()?;
+    json.get("gcs_base_url")?.as_str().map(str::to_owned)
+}
+
 /// Creates a client for the bucket.
 pub(super) fn open(
     uri: &CollectionUri,
@@ -90,6 +96,7 @@ pub(super) fn open(
 ) -> Result<GoogleCloudStorage, Fault> {
     let settings = GoogleSettings::read(uri)?;
     context.check_endpoint(settings.endpoint)?;
+    context.check_endpoint(settings.account.as_deref().and_then(endpoint_of).as_deref())?;
     let build = || -> Result<GoogleCloudStorageBuilder, Fault> {
         let mut builder = match settings.implicit {
             true => {
@@ -160,6 +167,27 @@ mod tests {
         }
         let fault = account(&STANDARD.encode(r#"{"type":"external_account"}"#));
         assert_eq!(fault.expect_err("federated").code, ErrorCode::Unsupported);
+    }
+
+    #[test]
+    fn an_endpoint_inside_credentials_is_a_custom_endpoint() {
+        let open = |custom_endpoints, more: &str| {
+            let options = StoreOptions {
+                custom_endpoints,
+                ..StoreOptions::default()
+            };
+            let key = STANDARD.encode(format!(
+                r#"{{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true{more}}}"#
+            ));
+            let uri = format!("gs://b/x?CREDENTIALS={}", key.replace('+', "%2B"));
+            let context = ClientContext::new(&Env::system(), &options);
+            open(&uri.parse().expect("a URI"), &context).map(drop)
+        };
+        let endpoint = r#","gcs_base_url":"https://store.invalid""#;
+        assert_eq!(open(true, endpoint), Ok(()));
+        assert_eq!(open(false, ""), Ok(()));
+        let fault = open(false, endpoint).expect_err("switched off");
+        assert_eq!(fault.code, ErrorCode::FailedPrecondition);
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub(crate) struct KmsEnvironment {
 
 impl fmt::Debug for KmsEnvironment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Surroundings(…)")
+        f.debug_struct("KmsEnvironment").finish_non_exhaustive()
     }
 }
 
@@ -118,7 +118,7 @@ pub(crate) struct KmsClient(HttpClient);
 
 impl fmt::Debug for KmsClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Line(…)")
+        f.debug_struct("KmsClient").finish_non_exhaustive()
     }
 }
 
