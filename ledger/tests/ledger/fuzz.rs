@@ -17,7 +17,7 @@ use crate::compat::{raised, snapshot, tagged};
 use crate::findings::with_findings;
 use crate::leader::{perform, work};
 use crate::world::{World, key};
-use crate::{access, keep, specs, users};
+use crate::{access, keep, secrets, specs, users};
 
 /// One random choice: an operation and two parameters.
 pub(crate) type Choice = (u8, u16, u16);
@@ -141,6 +141,7 @@ impl Fuzz {
             16 => access::drawn(a, b / 2, self.world.now),
             25 => self.schedule(a, b),
             26 if !crowded && b.is_multiple_of(4) => self.expire(a, b)?,
+            26 if b % 8 == 1 => secrets::drawn(self.ledger(), a),
             27 if b.is_multiple_of(2) => Action::JobWaits {
                 job: self.job(a),
                 member: (b.is_multiple_of(4)).then_some(u32::from(b / 4 % 3)),
@@ -439,9 +440,11 @@ impl Fuzz {
                 source: name.parse().expect("a name"),
                 track_moves: true,
             },
-            0..8 => Action::RegisterSource {
-                source: specs::source(name, &["us", "eu"]),
-            },
+            0..8 => {
+                let mut source = specs::source(name, &["us", "eu"]);
+                source.members[0].secret = a.is_multiple_of(2).then(|| key("password"));
+                Action::RegisterSource { source }
+            }
             8..15 => Action::UpdateSource {
                 source: specs::source(name, if b % 4 < 2 { &["eu", "us"] } else { &["eu"] }),
                 track_moves: false,

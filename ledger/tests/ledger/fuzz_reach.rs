@@ -1,11 +1,12 @@
 //! Checks which states the fuzzer reaches.
 
 use holdfast_ledger::Ledger;
-use holdfast_types::{JobState, Phase, ScheduledLayer};
+use holdfast_types::{JobState, Phase, ScheduledLayer, SealedBytes};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 
 use crate::fuzz::{choices, play};
+use crate::secrets::RESEALED;
 
 /// Returns labels for the interesting conditions in a state.
 fn marks(ledger: &Ledger) -> Vec<String> {
@@ -49,6 +50,14 @@ fn marks(ledger: &Ledger) -> Vec<String> {
     }
     if ledger.grants().next().is_some() && ledger.tokens().any(|token| token.user.is_some()) {
         marks.push("user with a role and a login".into());
+    }
+    let is_resealed = |sealed: &SealedBytes| sealed.as_bytes().first() == Some(&RESEALED);
+    if ledger.users().any(|user| is_resealed(&user.sealed)) {
+        marks.push("verifier sealed again".into());
+    }
+    let members = ledger.sources().flat_map(|source| &source.members);
+    if members.flat_map(|member| &member.secret).any(is_resealed) {
+        marks.push("password sealed again".into());
     }
     for schedule in ledger.schedules() {
         let last = schedule.last.as_ref();
@@ -101,6 +110,8 @@ fn the_fuzz_reaches_what_is_rare() {
         "incrementals that need wait no more",
         "failures in a row",
         "user with a role and a login",
+        "verifier sealed again",
+        "password sealed again",
     ]
     .map(str::to_owned)
     .to_vec();

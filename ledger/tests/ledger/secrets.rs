@@ -25,6 +25,21 @@ fn reseal(ledger: &Ledger) -> Action {
     Action::Reseal { pairs }
 }
 
+/// The first byte of a secret that [`drawn`] has sealed again.
+pub(crate) const RESEALED: u8 = 0xff;
+
+/// Builds a command for the fuzzer. It covers the secrets that the bits of `mask` select.
+pub(crate) fn drawn(ledger: &Ledger, mask: u16) -> Action {
+    let secrets = ledger.secrets().into_iter().zip((0..16).cycle());
+    let chosen = secrets.filter(|(_, bit)| (mask >> bit) & 1 == 1);
+    let pairs = chosen.map(|((_, sealed), _)| {
+        let new = SealedBytes::from_sealed([&[RESEALED], sealed.as_bytes()].concat());
+        (sealed, new)
+    });
+    let pairs = pairs.collect();
+    Action::Reseal { pairs }
+}
+
 fn put_user(world: &mut World, sealed: SealedBytes, alter: bool) {
     let mut user = specs::user("ann", 1);
     user.sealed = sealed;
