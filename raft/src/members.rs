@@ -98,45 +98,44 @@ impl Core {
         change: MemberChange,
     ) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            let asked = async {
-                match self.wait_for_leader().await {
-                    None => self.change_as_leader(change).await,
-                    Some(leader) => self.ask(leader, ForwardRequest::Change(change)).await,
-                }
-            };
             // Wait slightly longer than the leader's own timeout, so that the caller gets the
             // leader's error.
             let timeout = self.config.membership_timeout + self.config.request_timeout;
-            match tokio::time::timeout(timeout, asked).await {
-                Ok(answer) => answer,
-                Err(_) => Err(self.no_leader()),
-            }
+            let request = ForwardRequest::Change(change.clone());
+            self.ask_leader(request, self.change_as_leader(change), timeout)
+                .await
         })
     }
 
     /// Transfers leadership, locally or through the leader.
     pub(crate) fn transfer(&self, to: NodeId) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            let asked = async {
-                match self.wait_for_leader().await {
-                    None => self.transfer_as_leader(to.0).await,
-                    Some(leader) => self.ask(leader, ForwardRequest::Transfer(to.0)).await,
-                }
-            };
-            match tokio::time::timeout(self.config.request_timeout, asked).await {
-                Ok(answer) => answer,
-                Err(_) => Err(self.no_leader()),
-            }
-        })
+        let (request, here) = (
+            ForwardRequest::Transfer(to.0),
+            self.transfer_as_leader(to.0),
+        );
+        Box::pin(self.ask_leader(request, here, self.config.request_timeout))
     }
 
-    async fn ask(&self, leader: (NodeId, String), request: ForwardRequest) -> Result<(), Fault> {
-        let timeout = self.config.membership_timeout;
-        match self.forward((leader.0, &leader.1), &request, timeout).await {
-            Ok(ForwardReply::Done) => Ok(()),
-            Ok(_) => Err(self.no_leader()),
-            Err(error) => Err(error.into_fault()),
-        }
+    /// Waits for a leader and sends it `request`. If this node leads, runs `here` instead.
+    async fn ask_leader(
+        &self,
+        request: ForwardRequest,
+        here: impl Future<Output = Result<(), Fault>>,
+        timeout: Duration,
+    ) -> Result<(), Fault> {
+        let asked = async {
+            let Some((node, address)) = self.wait_for_leader().await else {
+                return here.await;
+            };
+            let limit = self.config.membership_timeout;
+            match self.forward((node, &address), &request, limit).await {
+                Ok(ForwardReply::Done) => Ok(()),
+                Ok(_) => Err(self.no_leader()),
+                Err(error) => Err(error.into_fault()),
+            }
+        };
+        let answer = tokio::time::timeout(timeout, asked).await;
+        answer.unwrap_or_else(|_| Err(self.no_leader()))
     }
 
     /// Changes the membership on this node, which must be the leader. The change continues even if
