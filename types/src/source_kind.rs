@@ -43,6 +43,8 @@ pub struct SourceDescriptor {
     /// Whether its backups hold definitions besides rows: constraints, sequences and privileges.
     /// Only then can a restore have a dry run, or options for those objects.
     pub has_definitions: bool,
+    /// Whether a check of the source reports findings about its servers and tables.
+    pub has_preflight: bool,
 }
 
 /// The trait through which workers read a source.
@@ -64,6 +66,17 @@ pub enum AddressSyntax {
     PostgresUrl,
 }
 
+impl AddressSyntax {
+    /// The prefixes that identify an address of this syntax.
+    #[must_use]
+    pub const fn schemes(self) -> &'static [&'static str] {
+        match self {
+            Self::HostAndPort => &[],
+            Self::PostgresUrl => &["postgres://", "postgresql://"],
+        }
+    }
+}
+
 impl SourceKind {
     /// Every kind, in the order of the variants.
     pub const ALL: [Self; 2] = [Self::Mvcc, Self::Postgres];
@@ -82,6 +95,7 @@ impl SourceKind {
                 has_member_limits: false,
                 has_schemas: false,
                 has_definitions: false,
+                has_preflight: false,
             },
             Self::Postgres => &SourceDescriptor {
                 name: "postgres",
@@ -93,8 +107,20 @@ impl SourceKind {
                 has_member_limits: true,
                 has_schemas: true,
                 has_definitions: true,
+                has_preflight: true,
             },
         }
+    }
+
+    /// The kind of a source whose user named none: the first that has the scheme of one of the
+    /// addresses, or else the embedded store.
+    #[must_use]
+    pub fn of_addresses(addresses: &[&str]) -> Self {
+        let fits = |kind: &Self| {
+            let mut schemes = kind.descriptor().address.schemes().iter();
+            schemes.any(|scheme| addresses.iter().any(|it| it.starts_with(scheme)))
+        };
+        Self::ALL.into_iter().find(fits).unwrap_or(Self::Mvcc)
     }
 
     /// The type of its members' positions.
@@ -145,6 +171,17 @@ mod tests {
         }
         let codes = SourceKind::ALL.map(|kind| kind.descriptor().manifest_code);
         assert_eq!(BTreeSet::from(codes).len(), codes.len());
+    }
+
+    #[test]
+    fn the_scheme_of_any_address_gives_the_kind() {
+        for (addresses, kind) in [
+            (["a:1", "postgres:5432"], SourceKind::Mvcc),
+            (["postgres://a", "postgres://b"], SourceKind::Postgres),
+            (["a:1", "postgresql://b"], SourceKind::Postgres),
+        ] {
+            assert_eq!(SourceKind::of_addresses(&addresses), kind);
+        }
     }
 
     #[test]

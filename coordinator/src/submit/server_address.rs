@@ -1,7 +1,7 @@
 //! Parses the parts of a PostgreSQL address that a coordinator needs. Only workers connect, and
 //! they parse the whole address.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{AddressSyntax, ErrorCode, Fault};
 use std::collections::BTreeMap;
 
 /// The maximum length in bytes. An address may contain certificates.
@@ -42,7 +42,7 @@ impl ServerAddress {
         if text.chars().any(|c| c.is_control() || c.is_whitespace()) {
             return Err(invalid("has a blank or a control character in it"));
         }
-        let schemes = ["postgres://", "postgresql://"];
+        let schemes = AddressSyntax::PostgresUrl.schemes();
         let rest = schemes.iter().find_map(|scheme| text.strip_prefix(scheme));
         let rest = rest.ok_or_else(|| invalid("does not begin with postgres://"))?;
         let mut settings = settings(rest)?;

@@ -3,7 +3,7 @@
 use holdfast_client::v1;
 use holdfast_client::v1::submit_backup_request::Layer;
 
-use holdfast_types::{ByteCount, ErrorCode};
+use holdfast_types::{ByteCount, ErrorCode, SourceKind};
 
 use super::backups::time_of;
 use super::columns::columns_of;
@@ -117,7 +117,8 @@ impl Execution<'_> {
             "" => "as of: now".to_owned(),
             as_of => format!("as of: {as_of}"),
         });
-        if source.kind == "postgres" {
+        let kind = source.kind.parse::<SourceKind>();
+        if kind.is_ok_and(|kind| kind.descriptor().has_preflight) {
             let check = v1::CheckSourceRequest {
                 name: source.name.clone(),
                 members: Vec::new(),

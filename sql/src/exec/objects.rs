@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_proto::wire_to_fault;
-use holdfast_types::ErrorCode;
+use holdfast_types::{ErrorCode, SourceKind};
 
 use super::submit::find_source;
 use super::{Execution, StatementResult};
@@ -13,9 +13,6 @@ use crate::syntax::expression::{Expr, Str};
 use crate::syntax::options::{MEMBER, OptionValue, Options};
 use crate::syntax::words::nearest;
 use crate::syntax::{Secrets, StatementDisplay};
-
-/// The prefixes of a PostgreSQL connection string.
-const POSTGRES: [&str; 2] = ["postgres://", "postgresql://"];
 
 impl Execution<'_> {
     pub(super) async fn create_source(
@@ -58,16 +55,8 @@ impl Execution<'_> {
         for member in members {
             wire.push(self.member(member)?);
         }
-        let is_postgres = |member: &v1::Member| {
-            POSTGRES
-                .iter()
-                .any(|scheme| member.address.starts_with(scheme))
-        };
-        let kind = match (kind, wire.iter().any(is_postgres)) {
-            (Some(kind), _) => kind,
-            (None, true) => "postgres",
-            (None, false) => "mvcc",
-        };
+        let addresses = Vec::from_iter(wire.iter().map(|member| member.address.as_str()));
+        let kind = kind.unwrap_or(SourceKind::of_addresses(&addresses).descriptor().name);
         Ok(v1::RegisterSourceRequest {
             name: name.to_owned(),
             kind: kind.to_owned(),

@@ -1,9 +1,10 @@
 //! Converts the targets of a backup or restore to the cluster's format.
 //!
-//! In CockroachDB a table name has three parts, and the schema defaults to `public`. Sources of
-//! kind `mvcc` have no schemas, so `public` is removed for them. For PostgreSQL it is inserted.
+//! In CockroachDB a table name has three parts, and the schema defaults to `public`. It is removed
+//! for sources without schemas, and inserted for the others.
 
 use holdfast_client::v1;
+use holdfast_types::SourceKind;
 
 use crate::error::{SqlError, state};
 use crate::syntax::ast::{TablePattern, Targets};
@@ -21,8 +22,8 @@ pub(super) enum Naming {
 
 impl Naming {
     pub(super) fn of_kind(kind: &str) -> Self {
-        match kind {
-            "postgres" => Self::Schema,
+        match kind.parse::<SourceKind>() {
+            Ok(kind) if kind.descriptor().has_schemas => Self::Schema,
             _ => Self::Database,
         }
     }
