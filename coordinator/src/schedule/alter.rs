@@ -1,13 +1,13 @@
 //! Changing schedules.
 
-use holdfast_ledger::{Action, Ledger, Outcome, ScheduleRecord};
+use holdfast_ledger::{Action, Ledger, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Cadence, ErrorCode, Fault, Locality, Pairing, ScheduleChange, ScheduleId, ScheduledLayer,
-    Timestamp,
+    Cadence, ErrorCode, Fault, KeepChange, Locality, Pairing, ScheduleChange, ScheduleId,
+    ScheduledLayer, Timestamp,
 };
 
-use super::create::{first_of, next_of, read_keep};
+use super::create::{next_of, read_keep};
 use super::cron::Cron;
 use super::pace::{FullsOption, Pace};
 use super::view::views_of;
@@ -80,16 +80,22 @@ pub(crate) async fn alter(
         (core.replica).read(|ledger| submit::check_options_of(ledger, source, &options))?;
         change.job_options = Some(options);
     }
-    let action = Action::AlterSchedule {
-        schedule: id,
-        change: Box::new(change),
-    };
-    let keep = Action::KeepChains {
-        schedule: id,
-        change: keep,
-    };
-    if let Outcome::Refused(fault) = first_of(core, vec![action, keep]).await? {
-        return Err(fault);
+    // A batch would change the retention even if the rest were refused.
+    if change != ScheduleChange::default() {
+        let change = Box::new(change);
+        let action = Action::AlterSchedule {
+            schedule: id,
+            change,
+        };
+        core.replica.make(action).await?;
+    }
+    if keep != KeepChange::default() {
+        // Name the full schedule, because the change may have removed the incremental one.
+        let action = Action::KeepChains {
+            schedule: full.id,
+            change: keep,
+        };
+        core.replica.make(action).await?;
     }
     let pair = core
         .replica

@@ -115,12 +115,21 @@ pub(crate) async fn create(
         schedule: Box::new(schedule),
         if_not_exists,
     };
-    // Use one batch, so that a schedule never exists without its requested settings.
+    // Use one batch, so that a schedule never exists without its requested settings. The new id
+    // exists only if the first action succeeds, so the second has the same fate.
     let keep = Action::KeepChains {
         schedule: full,
         change: keep,
     };
-    match first_of(core, vec![action, keep]).await? {
+    let outcome = match core
+        .replica
+        .propose(Action::Batch(vec![action, keep]))
+        .await?
+    {
+        Outcome::Batch(outcomes) => outcomes.into_iter().next().unwrap_or(Outcome::NoOp),
+        other => other,
+    };
+    match outcome {
         Outcome::Done => Ok(v1::CreateScheduleResponse {
             schedules: views_of(core, &ids).await,
             existed: false,
@@ -149,15 +158,6 @@ fn planned(label: &str, pace: &Pace, first: Timestamp) -> Vec<v1::Schedule> {
     let incremental = incremental.map(|cron| schedule("INCREMENTAL", cron, String::new()));
     let full = schedule("FULL", &pace.full, first.to_string());
     incremental.into_iter().chain([full]).collect()
-}
-
-/// Proposes actions as one batch, and returns the outcome of the first. The others are refused if
-/// the first one is.
-pub(super) async fn first_of(core: &Core, actions: Vec<Action>) -> Result<Outcome, Fault> {
-    match core.replica.propose(Action::Batch(actions)).await? {
-        Outcome::Batch(outcomes) => Ok(outcomes.into_iter().next().unwrap_or(Outcome::NoOp)),
-        other => Ok(other),
-    }
 }
 
 /// Parses a retention setting. An empty age, `forever` and 0 clear the respective setting.

@@ -234,3 +234,33 @@ fn a_schedule_shows_the_connection_that_it_was_given() {
         scene.handle.shutdown().await;
     });
 }
+
+#[test]
+fn retention_changes_exactly_when_an_alteration_succeeds() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let _worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
+        scheduled(&scene, "bank", false).await;
+        let keep_two = v1::AlterScheduleRequest {
+            schedule: half(&scene, "INCREMENTAL").await.id,
+            keep_fulls: Some(2),
+            ..v1::AlterScheduleRequest::default()
+        };
+        let refused = v1::AlterScheduleRequest {
+            label: Some("x".repeat(10_000)),
+            ..keep_two.clone()
+        };
+        let fault = scene.api.alter_schedule(refused).await.expect_err("long");
+        assert_eq!(fault.code, ErrorCode::InvalidArgument);
+        assert_eq!(half(&scene, "FULL").await.keep_fulls, 0);
+
+        // This removes the very schedule that the request names.
+        let only_fulls = v1::AlterScheduleRequest {
+            full_backup: Some("always".into()),
+            ..keep_two
+        };
+        scene.api.alter_schedule(only_fulls).await.expect("altered");
+        assert_eq!(half(&scene, "FULL").await.keep_fulls, 2);
+        scene.handle.shutdown().await;
+    });
+}
