@@ -18,7 +18,7 @@ use crate::dsn::Dsn;
 use crate::hold::{HoldWait, create_slot};
 use crate::layout::{Lsn, Oid};
 use crate::replication::ReplicationSession;
-use crate::session::{Purpose, Session};
+use crate::session::{Purpose, Session, sql_state};
 
 /// The number of sessions that hold a snapshot, so that it survives the loss of one.
 const HOLDERS: usize = 2;
@@ -176,6 +176,10 @@ fn lost() -> Fault {
     )
 }
 
+/// The SQLSTATEs of an import whose exporter has ended. The snapshot's file is missing (22023, or
+/// 42704 in newer servers), or its process is gone (55000).
+const EXPORTER_ENDED: [&str; 3] = ["22023", "42704", "55000"];
+
 /// Begins a transaction in `session` under an exported snapshot.
 ///
 /// # Errors
@@ -187,13 +191,11 @@ pub async fn import(session: &Session, snapshot: &str) -> Result<(), Fault> {
     );
     match session.execute(&sql).await {
         Ok(()) => Ok(()),
-        // "invalid snapshot identifier" (22023) means that the exporter has ended. The other error
-        // means that the snapshot belongs to another database.
-        Err(fault) if fault.message.contains("22023") || fault.message.contains("snapshot") => {
+        Err(fault) if sql_state(&fault).is_some_and(|state| EXPORTER_ENDED.contains(&state)) => {
             session.execute("ROLLBACK").await?;
             Err(Fault::new(
                 ErrorCode::Unavailable,
-                "the snapshot cannot be imported: the session that exported it ended, or it is of another database",
+                "the snapshot cannot be imported: the session that exported it ended",
             ))
         }
         Err(fault) => Err(fault),

@@ -211,3 +211,16 @@ async fn a_writer_that_does_not_end_ends_the_wait() {
     .await;
     writer.batch_execute("COMMIT").await.expect("commits");
 }
+
+#[tokio::test]
+async fn an_import_that_can_never_succeed_is_not_retried() {
+    let server = Server::shared();
+    let exporter = control(server, &server.create_database("exporter")).await;
+    let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ";
+    exporter.execute(begin).await.expect("begun");
+    let row = exporter.query_one("SELECT pg_export_snapshot()", &[]).await;
+    let id: String = row.expect("exported").get(0);
+    let elsewhere = control(server, &server.create_database("importer")).await;
+    let fault = import(&elsewhere, &id).await.expect_err("another database");
+    assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
+}
