@@ -106,10 +106,10 @@ impl Destination {
         }
     }
 
-    async fn put_checks_off(&self) -> Result<bool, Fault> {
+    async fn put_checks_off(&self, load: &str) -> Result<bool, Fault> {
         match self {
-            Self::New(database) => database.put_checks_off().await,
-            Self::Existing(tables) => tables.put_checks_off().await,
+            Self::New(database) => database.put_checks_off(load).await,
+            Self::Existing(tables) => tables.put_checks_off(load).await,
         }
     }
 

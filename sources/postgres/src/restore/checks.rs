@@ -81,17 +81,31 @@ impl WorkDatabase {
         self.marks.flush(session, "checks taken away").await
     }
 
-    /// Removes all remaining checks, because one rejected a row. Returns `false` if there were
-    /// none.
-    pub(super) async fn remove_all_checks(&self) -> Result<bool, Fault> {
+    /// Removes all remaining checks, because one rejected a row of `load`. Returns whether that load
+    /// should be tried again.
+    pub(super) async fn remove_all_checks(&self, load: &str) -> Result<bool, Fault> {
+        let context = "cannot defer the checks";
         let session = self.open().await?;
+        // Several loads may fail at once. They take turns, until their sessions close.
+        run(
+            &session,
+            context,
+            "SELECT pg_catalog.pg_advisory_lock(17, 1)",
+        )
+        .await?;
         // The checks that call functions are already gone.
-        let taken = self.take_away(&session, ("", ""), &BTreeMap::new()).await;
-        // Several sessions may try to remove the same check, and the later ones find it gone.
-        match taken {
-            Err(fault) if !fault.is_retryable() => Ok(true),
-            other => other,
+        if self.take_away(&session, ("", ""), &BTreeMap::new()).await? {
+            return Ok(true);
         }
+        // Another load may have just removed the check, so each load gets one more try.
+        let is_first = self
+            .marks
+            .begin(&session, &format!("retried/{load}"))
+            .await?;
+        if is_first {
+            run(&session, context, "COMMIT").await?;
+        }
+        Ok(is_first)
     }
 
     /// Removes the checks that match `condition`. In a whole database, also removes the foreign

@@ -197,13 +197,13 @@ impl DatabaseRestore {
         self.work_db.open_as_application().await
     }
 
-    /// Defers all checks until the rows are loaded, because one rejected a row. Returns `false` if
-    /// there were none.
+    /// Defers all checks until the rows are loaded, because one rejected a row of `load`.
+    /// Returns whether that load should be tried again.
     ///
     /// # Errors
     /// The server returns an error.
-    pub async fn put_checks_off(&self) -> Result<bool, Fault> {
-        self.work_db.remove_all_checks().await
+    pub async fn put_checks_off(&self, load: &str) -> Result<bool, Fault> {
+        self.work_db.remove_all_checks(load).await
     }
 
     /// Builds the indexes, and the constraints that use them.

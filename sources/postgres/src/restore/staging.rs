@@ -229,13 +229,13 @@ impl TableRestore {
         self.work_db.open_as_application().await
     }
 
-    /// Defers all check constraints until the rows are loaded, because one rejected a row. Returns
-    /// `false` if there were none.
+    /// Defers all check constraints until the rows are loaded, because one rejected a row of
+    /// `load`. Returns whether that load should be tried again.
     ///
     /// # Errors
     /// Any server error.
-    pub async fn put_checks_off(&self) -> Result<bool, Fault> {
-        self.work_db.remove_all_checks().await
+    pub async fn put_checks_off(&self, load: &str) -> Result<bool, Fault> {
+        self.work_db.remove_all_checks(load).await
     }
 
     /// Returns the staged table that receives the rows of `layout` until it is published.

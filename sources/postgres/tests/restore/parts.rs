@@ -107,6 +107,32 @@ async fn no_value_is_in_an_error() {
     restore.discard().await.expect("discarded");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_load_that_a_check_rejected_is_tried_again() {
+    let (server, restore, _) = scene(431).await;
+    server.psql(restore.hidden(), "ALTER TABLE t ADD CHECK (a < 0)");
+    let both = tokio::join!(restore.put_checks_off("a"), restore.put_checks_off("b"));
+    assert_eq!(both, (Ok(true), Ok(true)));
+    assert_eq!(restore.put_checks_off("late").await, Ok(true));
+    assert_eq!(restore.put_checks_off("late").await, Ok(false));
+    restore.discard().await.expect("discarded");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_check_that_cannot_be_removed_is_an_error() {
+    let (server, restore, _) = scene(432).await;
+    server.psql(
+        restore.hidden(),
+        "ALTER TABLE t ADD CHECK (a < 0);
+         CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no''; END';
+         CREATE EVENT TRIGGER refuse ON ddl_command_start WHEN TAG IN ('ALTER TABLE') EXECUTE FUNCTION refuse();
+         ALTER EVENT TRIGGER refuse ENABLE ALWAYS",
+    );
+    let fault = restore.put_checks_off("a").await.expect_err("refused");
+    assert!(fault.message.ends_with("(P0001)"), "{fault}");
+    restore.discard().await.expect("discarded");
+}
+
 /// A source may contain rows that violate its own constraints, because a function changed later or
 /// the rows were written in replica mode.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -139,20 +139,30 @@ impl Restorer {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         let loaded = self.load_parts(restore, database, relation, range, layer_reader, progress);
-        self.put_checks_off(restore, database, loaded.await).await
+        self.put_checks_off(
+            restore,
+            database,
+            (Some(relation.layout.oid), range),
+            loaded.await,
+        )
+        .await
     }
 
     /// If a check constraint rejected a row, defers all checks and returns a retryable error.
+    /// `table` is `None` for groups of small tables.
     pub(super) async fn put_checks_off(
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
+        (table, range): (Option<Oid>, &KeyRange),
         loaded: Result<(), Fault>,
     ) -> Result<(), Fault> {
         match loaded {
             Err(fault) if sql_state(&fault) == Some(SqlState::CHECK_VIOLATION.code()) => {
                 let destination = self.destination(restore, database).await?;
-                Err(match destination.put_checks_off().await? {
+                let table = table.map_or(0, |oid| oid.0);
+                let load = format!("{table}/{:x}", range.start);
+                Err(match destination.put_checks_off(&load).await? {
                     true => Fault::new(
                         ErrorCode::Unavailable,
                         format!("tried again without checks: {}", fault.message),

@@ -225,7 +225,8 @@ impl Restorer {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         let loaded = self.load_all_of(restore, database, range, layer_reader, progress);
-        self.put_checks_off(restore, database, loaded.await).await
+        self.put_checks_off(restore, database, (None, range), loaded.await)
+            .await
     }
 
     async fn load_all_of(
