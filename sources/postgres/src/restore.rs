@@ -31,8 +31,8 @@ mod work_database;
 
 pub use database::DatabaseRestore;
 pub use indexes::IndexLimits;
-pub use load::{LoadOutcome, LoadTarget, load};
-pub(crate) use load::{RowBlock, load_noted, prefer_fast_compression, verify_noted};
+pub use load::{LoadOutcome, LoadTarget, RowBlock, load_noted};
+pub(crate) use load::{prefer_fast_compression, verify_noted};
 pub(crate) use load_together::{TableRows, load_together};
 pub use marks::Marks;
 pub use matviews::MaterializedView;

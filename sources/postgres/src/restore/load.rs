@@ -9,7 +9,6 @@ use crate::layout::{Column, Layout};
 use crate::session::Session;
 use crate::session::fault as session_fault;
 use crate::text_row::{ask, run};
-use crate::tuple::Tuple;
 use bytes::Bytes;
 use futures::{SinkExt, Stream, TryStreamExt};
 use holdfast_types::{ErrorCode, Fault};
@@ -57,9 +56,11 @@ impl LoadTarget {
 
 /// A block of complete, validated rows in `COPY … BINARY` format.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct RowBlock {
-    pub(crate) bytes: Bytes,
-    pub(crate) rows: u64,
+pub struct RowBlock {
+    /// The rows, without the format's header and trailer.
+    pub bytes: Bytes,
+    /// Their number.
+    pub rows: u64,
 }
 
 /// The outcome of loading a part.
@@ -78,38 +79,11 @@ pub enum LoadOutcome {
 /// concurrently or later, changes nothing. If the future is dropped, the part is rolled back when
 /// the session is closed or reused.
 ///
-/// # Errors
-/// A server error, which never contains a row value, or an error from `rows`.
-pub async fn load(
-    session: &Session,
-    marks: &Marks,
-    target: &LoadTarget,
-    part: &str,
-    rows: impl Stream<Item = Result<Tuple, Fault>> + Send,
-) -> Result<LoadOutcome, Fault> {
-    let rows = rows.and_then(|row| std::future::ready(block_of(&row)));
-    load_noted(session, marks, target, part, rows, || None).await
-}
-
-fn block_of(row: &Tuple) -> Result<RowBlock, Fault> {
-    match row.is_whole() {
-        true => Ok(RowBlock {
-            bytes: row.bytes().clone(),
-            rows: 1,
-        }),
-        false => Err(Fault::new(
-            ErrorCode::Internal,
-            "a row with values that are not known cannot be loaded",
-        )),
-    }
-}
-
-/// Like [`load`], for blocks of rows. After the last row it calls `note`, and keeps the result with
-/// the part until the restore ends ([`Marks::part_notes`]).
+/// After the last row it calls `note`, and keeps the result with the part until the restore ends.
 ///
 /// # Errors
-/// As [`load`].
-pub(crate) async fn load_noted(
+/// A server error, which never contains a row value, or an error from `rows`.
+pub async fn load_noted(
     session: &Session,
     marks: &Marks,
     target: &LoadTarget,
@@ -146,7 +120,7 @@ pub(crate) async fn load_noted(
 /// Like [`load_noted`], but only reads the rows. The mark and the note record that they were read.
 ///
 /// # Errors
-/// As [`load`].
+/// As [`load_noted`].
 pub(crate) async fn verify_noted(
     session: &Session,
     marks: &Marks,

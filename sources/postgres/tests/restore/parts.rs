@@ -1,8 +1,8 @@
 //! Parts are loaded exactly once, despite any interruption.
 
-use crate::support::{Backup, Table, Watch, restore_of, run, session, stream_of, target};
+use crate::support::{Backup, Table, Watch, load, restore_of, run, session, stream_of, target};
 use futures::{StreamExt, stream};
-use holdfast_postgres::restore::{DatabaseRestore, LoadOutcome, RestoreName, load};
+use holdfast_postgres::restore::{DatabaseRestore, LoadOutcome, RestoreName};
 use holdfast_postgres::sequences::{self, SequenceMode};
 use holdfast_postgres_testing::Server;
 use holdfast_types::{ErrorCode, Fault, JobId};

@@ -12,8 +12,8 @@ use holdfast_postgres::globals::DatabaseFacts;
 use holdfast_postgres::large_objects::{self, LargeObject, LargeObjectChunk};
 use holdfast_postgres::layout::{Layout, Oid};
 use holdfast_postgres::restore::{
-    DatabaseRestore, IndexLimits, LoadTarget, Marks, MaterializedView, RestoreName,
-    RestoreProgress, Target, load,
+    DatabaseRestore, IndexLimits, LoadOutcome, LoadTarget, Marks, MaterializedView, RestoreName,
+    RestoreProgress, RowBlock, Target, load_noted,
 };
 use holdfast_postgres::schema::{Archive, DumpOptions, DumpTool, Plan, PlanOptions, dump};
 use holdfast_postgres::sequences::{self, SequenceMode, SequenceValue};
@@ -188,6 +188,21 @@ pub(crate) async fn read(session: &Session, target: &LoadTarget) -> Vec<Tuple> {
 
 pub(crate) fn stream_of(rows: &[Tuple]) -> impl Stream<Item = Result<Tuple, Fault>> + Send + use<> {
     stream::iter(rows.to_vec()).map(Ok)
+}
+
+/// Loads one part, row by row.
+pub(crate) async fn load(
+    session: &Session,
+    marks: &Marks,
+    target: &LoadTarget,
+    part: &str,
+    rows: impl Stream<Item = Result<Tuple, Fault>> + Send,
+) -> Result<LoadOutcome, Fault> {
+    let blocks = rows.map_ok(|row| RowBlock {
+        bytes: row.bytes().clone(),
+        rows: 1,
+    });
+    load_noted(session, marks, target, part, blocks, || None).await
 }
 
 pub(crate) async fn load_table(
