@@ -127,7 +127,7 @@ pub(crate) enum Command {
     Cert(CertCommand),
     /// Show the cluster, and up to when each source is protected
     Status {
-        /// Show instead who still comes without credentials, and which coordinators are open
+        /// Instead, show clients that connect without credentials, and coordinators open to them
         #[arg(long)]
         security: bool,
     },
@@ -154,16 +154,16 @@ pub(crate) enum Command {
     Login(LoginArgs),
     /// Revoke the profile's token, and remove the profile
     Logout,
-    /// Show who the cluster takes you for, and your roles
+    /// Show the identity that you are authenticated as, and your roles
     #[command(after_help = help::LOGIN)]
     Whoami,
     /// Grant, revoke and list the roles of users
     #[command(subcommand, alias = "roles", after_help = help::ROLE)]
     Role(RoleCommand),
-    /// Credentials for programs
+    /// Manage tokens for programs
     #[command(subcommand, alias = "tokens", after_help = help::TOKEN)]
     Token(TokenCommand),
-    /// The stores and KMS keys that users may name
+    /// Manage the stores and KMS keys that users may name
     #[command(subcommand, alias = "stores", after_help = help::STORE)]
     Store(StoreCommand),
     /// Show who did what

@@ -178,11 +178,11 @@ fn kind_of(declared: Option<&str>, members: &[MemberAddress]) -> Result<SourceKi
         Some(other) => Err(Fault::new(
             ErrorCode::InvalidArgument,
             format!(
-                "the source is of kind {kind}, and the address of member {} is one of kind {}",
+                "the source is of kind {kind}, but member {} has an address of kind {}",
                 other.name, other.server.kind
             ),
         )
-        .hint("all members of a source are of one kind")),
+        .hint("all members of a source must be of the same kind")),
     }
 }
 

@@ -308,8 +308,8 @@ fn read_value(
         let text = match value.get_ref() {
             DeValue::String(text) => text.to_string(),
             DeValue::Integer(number) => number.to_string(),
-            DeValue::Array(_) => return Err("write one value, and no list".to_owned()),
-            _ => return Err("write a text in quotation marks, or a number".to_owned()),
+            DeValue::Array(_) => return Err("write one value, not a list".to_owned()),
+            _ => return Err("write a quoted string, or a number".to_owned()),
         };
         arguments.push(format!("--{key}={}", absolute(arg, text, directory)));
     }
@@ -335,7 +335,7 @@ fn reason(error: &clap::Error) -> String {
     match (error.source(), text(ContextKind::ValidValue).as_str()) {
         (Some(source), _) => format!("\"{value}\": {source}"),
         (None, "") => error.kind().to_string(),
-        (None, valid) => format!("\"{value}\" is none of {valid}"),
+        (None, valid) => format!("\"{value}\" is not one of {valid}"),
     }
 }
 
@@ -457,16 +457,16 @@ mod tests {
             ("slots = 0", "f:1:9: slots: \"0\": 0 is not in 1..=1024"),
             (
                 "  slots = [1]",
-                "f:1:11: slots: write one value, and no list",
+                "f:1:11: slots: write one value, not a list",
             ),
             ("single = \"yes\"", "f:1:10: single: write true or false"),
             (
                 "role = \"boss\"",
-                "f:1:8: role: \"boss\" is none of coordinator, worker, both",
+                "f:1:8: role: \"boss\" is not one of coordinator, worker, both",
             ),
             (
                 "listen = 2026-12-22",
-                "f:1:10: listen: write a text in quotation marks, or a number",
+                "f:1:10: listen: write a quoted string, or a number",
             ),
             (
                 "single = true\nnode-id = 2",

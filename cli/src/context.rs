@@ -148,7 +148,7 @@ impl Context {
             let uri = store.uri_for_cluster()?;
             if store.is_path() && is_elsewhere {
                 self.output.note(format!(
-                    "note: {uri} is a directory of the cluster's machines, which must be one file system to all of them; this machine's own is not read"
+                    "note: {uri} is a directory on the cluster's machines, not on this one; they must all share that file system"
                 ));
             }
             uris.push(uri);

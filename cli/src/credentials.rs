@@ -73,7 +73,7 @@ impl CredentialArgs {
             let text = token.expose().trim();
             if !text.starts_with(TOKEN_PREFIX) || !text.bytes().all(|it| it.is_ascii_graphic()) {
                 return Err(invalid(format!(
-                    "this is not a token: one begins with {TOKEN_PREFIX}"
+                    "this is not a token: tokens begin with {TOKEN_PREFIX}"
                 ))
                 .hint(
                     "give the secret that `holdfast token create` printed, not the token's name",

@@ -83,7 +83,7 @@ pub(crate) async fn follow_to_end(
 /// Reports that the job continues after the user stopped waiting.
 pub(crate) fn detached(context: &Context, job: u64) -> Exit {
     context.output.note(format!(
-        "job {job} goes on\nhint: follow it with `holdfast job watch {job}`"
+        "job {job} continues\nhint: follow it with `holdfast job watch {job}`"
     ));
     Exit::Interrupted
 }

@@ -75,7 +75,7 @@ fn ask(is_new: bool) -> Result<String, Fault> {
         rpassword::prompt_password(text).map_err(|error| {
             Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("the passphrase cannot be asked for: {error}"),
+                format!("cannot prompt for the passphrase: {error}"),
             )
             .hint("without a terminal, give it with --passphrase-file or in HOLDFAST_PASSPHRASE")
         })

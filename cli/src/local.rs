@@ -258,7 +258,7 @@ impl LocalCluster {
         }
         context
             .output
-            .note("interrupted: undoing what was done, Ctrl-C again to leave it");
+            .note("interrupted: rolling back; press Ctrl-C again to skip that");
         let cancel = v1::ControlJobRequest {
             job,
             verb: "cancel".to_owned(),
@@ -284,7 +284,7 @@ impl LocalCluster {
             return Err(ended);
         }
         context.output.note(format!(
-            "{}; the job goes on by itself as soon as there is room",
+            "{}; the job resumes automatically when space is available",
             ended.message
         ));
         if let Some(nodes) = self.nodes.take() {
@@ -309,7 +309,8 @@ impl LocalCluster {
             let (disk, at) = (Arc::clone(&env.disk), self.directory.path(STATE));
             let free = env.blocking(move || disk.available(&at)).await;
             let free = free.map_err(|error| {
-                let what = format!("cannot tell the free space of the state: {error}");
+                let what =
+                    format!("cannot determine the free space in the state directory: {error}");
                 Fault::new(ErrorCode::Unavailable, what)
             })?;
             if free > roles::RESERVE_ALONE {
@@ -338,13 +339,13 @@ impl LocalCluster {
             let waited = context.env.clock.monotonic().saturating_sub(begun);
             if is_given_up || waited > HOLD_RELEASE_TIMEOUT {
                 context.output.note(
-                    "a server did not let go of what the job held: run the same command again when it can be reached",
+                    "a server has not released the job's hold: run the same command again when it is reachable",
                 );
                 return Ok(true);
             }
             if waited > WAIT_NOTICE_DELAY && !is_notified {
                 context.output.note(
-                    "waiting for the server to let go of what the job held; Ctrl-C leaves that to the same command, run again",
+                    "waiting for the server to release the job's hold; if you press Ctrl-C, run the same command again later to release it",
                 );
                 is_notified = true;
             }

@@ -90,7 +90,7 @@ impl OneShot {
             Some(job) => {
                 context
                     .output
-                    .note(format!("going on with job {job}, which was not finished"));
+                    .note(format!("resuming the unfinished job {job}"));
                 job
             }
             None => Box::pin(submit(&self.cluster, source)).await?,

@@ -13,7 +13,7 @@ pub(crate) async fn read(context: &Context, file: Option<&str>) -> Result<String
     if password.trim_end() != password {
         context
             .output
-            .note("the password ends with a blank, which clients have to send too");
+            .note("the password ends with a space, which clients must send too");
     }
     Ok(password)
 }
@@ -27,13 +27,13 @@ pub(crate) fn ask_for(role: &str) -> Result<Secret, Fault> {
     let typed = rpassword::prompt_password(format!("Password for {role}: "));
     typed
         .map(Secret::new)
-        .map_err(|error| invalid(format!("the password cannot be asked for: {error}")))
+        .map_err(|error| invalid(format!("cannot prompt for the password: {error}")))
 }
 
 fn ask() -> Result<String, Fault> {
     let prompt = |text: &str| {
         rpassword::prompt_password(text).map_err(|error| {
-            invalid(format!("the password cannot be asked for: {error}"))
+            invalid(format!("cannot prompt for the password: {error}"))
                 .hint("without a terminal, give it with --password-file, or with --password-file - on standard input")
         })
     };

@@ -117,7 +117,7 @@ impl ServerAddress {
     pub(crate) fn explain(&self, fault: Fault) -> Fault {
         let why = match (fault.code, self.origin("dbname"), self.origin("password")) {
             (ErrorCode::NotFound, None, _) if self.database.is_none() => {
-                "nobody named a database, and there is none of the role's name: name one".to_owned()
+                "no database was named, and none has the role's name: name a database".to_owned()
             }
             (ErrorCode::NotFound, Some(origin), _) => format!("the database is {origin}"),
             (ErrorCode::FailedPrecondition, _, Some(origin)) => format!("the password is {origin}"),
@@ -191,8 +191,8 @@ pub(crate) fn resolve(
     let key = parts.get("sslkey");
     if key.is_some_and(|key| key.contains("PRIVATE KEY")) {
         return Err(
-            invalid("the address holds a private key, and addresses are shown")
-                .hint("name a file in sslkey that every worker has"),
+            invalid("the address contains a private key, but addresses are displayed")
+                .hint("set sslkey to a file that exists on every worker"),
         );
     }
     if parts.get("user").is_none() {
@@ -378,7 +378,7 @@ impl AddressParts {
         let fits = |length: usize| length == 0 || length == count;
         if !fits(hosts.len()) || !fits(ports.len()) && ports.len() != 1 {
             return Err(invalid(
-                "the address lists several servers, and not as many hosts as addresses or ports",
+                "the address lists several servers, but its numbers of hosts, host addresses and ports differ",
             ));
         }
         let mut common = self.settings.clone();
@@ -444,7 +444,7 @@ impl AddressParts {
         if let Err(fault) = address.parse::<Dsn>() {
             return Err(match &additions {
                 Some(additions) if fault.hint.is_none() => {
-                    fault.hint(format!("not all of the address was typed: {additions}"))
+                    fault.hint(format!("the address was completed with: {additions}"))
                 }
                 _ => fault,
             });

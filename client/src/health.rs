@@ -107,7 +107,7 @@ impl Health {
             Ok(list) if list.tells_protection => health.sources = list.sources,
             Ok(_) => health.unanswered.push(Fault::new(
                 ErrorCode::Unsupported,
-                "the coordinator that answers is of an earlier release, and cannot tell until when sources are protected",
+                "this coordinator runs an earlier release, which cannot report up to when sources are protected",
             )),
             Err(fault) => health.unanswered.push(fault),
         }
@@ -145,7 +145,7 @@ impl Health {
         let status = &self.status;
         if status.starting {
             let what = format!("coordinator {} is starting", status.node);
-            found.warning(what, "ask again in a moment");
+            found.warning(what, "try again in a moment");
             return;
         }
         if status.cluster_id.is_empty() {
@@ -155,15 +155,15 @@ impl Health {
         }
         if status.leader == 0 {
             found.critical(
-                "no coordinator leads: nothing is backed up",
-                "start the coordinators that do not answer: more than half of them must run",
+                "the cluster has no leader, so no backups run",
+                "start the coordinators that do not answer: more than half of all coordinators must be running",
             );
         }
         for fault in &self.unanswered {
-            let what = format!("the cluster does not say all of itself: {fault}");
+            let what = format!("part of the cluster's status is unavailable: {fault}");
             match fault.code {
                 ErrorCode::Unsupported => found.warning(what, FINISH_UPGRADE),
-                _ => found.critical(what, "ask again, or see `holdfast status`"),
+                _ => found.critical(what, "try again, or see `holdfast status`"),
             }
         }
         let voters = status.coordinators.iter().filter(|it| it.voter);
@@ -173,7 +173,7 @@ impl Health {
         for coordinator in absent {
             let node = coordinator.node;
             let next = match voting.len() == needed {
-                true => "if one more is lost, the cluster stands still; ",
+                true => "if one more is lost, the cluster halts; ",
                 false => "",
             };
             if coordinator.silent_since.is_empty() {
@@ -194,7 +194,7 @@ impl Health {
         }
         for coordinator in status.coordinators.iter().filter(|it| it.storage_full) {
             let node = coordinator.node;
-            let remedy = "free space where its data directory is";
+            let remedy = "free space on the disk of its data directory";
             // A full leader would have handed over if any other coordinator had free space.
             match coordinator.leader {
                 true => found.critical(
@@ -230,7 +230,7 @@ impl Health {
                 .map(|(version, names)| format!("{version} on {}", names.join(", ")));
             let lists: Vec<String> = lists.collect();
             found.warning(
-                format!("several releases run: {}", lists.join("; ")),
+                format!("processes run different releases: {}", lists.join("; ")),
                 FINISH_UPGRADE,
             );
         }
@@ -245,7 +245,7 @@ impl Health {
                 Level::Warning,
                 format!("worker {id} is missing"),
                 &worker.missing_since,
-                format!("start it, or take it off the list: holdfast worker remove {id}"),
+                format!("start it, or remove it: holdfast worker remove {id}"),
             );
         }
         let places = present.iter().map(|worker| place(&worker.locality));
@@ -262,7 +262,7 @@ impl Health {
                 };
                 found.critical(
                     format!(
-                        "no worker runs{there}, where member {} of source {} is",
+                        "no worker runs{there} for member {} of source {}",
                         member.name, source.name
                     ),
                     format!("holdfast start --role worker{option} …"),
@@ -293,7 +293,7 @@ impl Health {
                 }
                 if part.incomplete_job != 0 {
                     found.warning(
-                        format!("the newest backup of {part_name} lacks something"),
+                        format!("the newest backup of {part_name} is incomplete"),
                         format!("holdfast job show {}", part.incomplete_job),
                     );
                 }
@@ -389,7 +389,7 @@ impl Health {
                     found.add(
                         Level::Warning,
                         format!(
-                            "job {id} ({kind}) failed, and what it had made could not be removed"
+                            "job {id} ({kind}) failed, and its changes could not be rolled back"
                         ),
                         &job.finished,
                         format!("holdfast job show {id}"),
@@ -398,7 +398,7 @@ impl Health {
             } else if let Some(wait) = long_wait(job, now) {
                 let limit = match wait.gives_up.as_str() {
                     "" => String::new(),
-                    time => format!("the job fails at {time} if that lasts; "),
+                    time => format!("the job fails at {time} if this continues; "),
                 };
                 found.add(
                     Level::Warning,
@@ -435,7 +435,7 @@ impl Health {
                 }
                 found.warning(
                     format!(
-                        "hold {id} keeps {} of log on member {} of source {}, and is dropped at {}",
+                        "hold {id} retains {} of WAL on member {} of source {}, and will be dropped at {}",
                         ByteCount(kept),
                         standing.member,
                         hold.source,
@@ -453,12 +453,12 @@ impl Health {
             }
             found.warning(
                 format!(
-                    "replication slot {} on member {} of source {source} keeps {} of log, and belongs to no hold of this cluster",
+                    "replication slot {} on member {} of source {source} retains {} of WAL, and belongs to no hold of this cluster",
                     slot.name,
                     slot.member,
                     ByteCount(slot.wal_retained_bytes)
                 ),
-                format!("if no other cluster needs it, drop it as holdfast source check {source} says"),
+                format!("if no other cluster needs it, drop it; holdfast source check {source} shows how"),
             );
         }
     }
@@ -681,14 +681,14 @@ mod tests {
             (
                 |it| it.status.leader = 0,
                 Level::Critical,
-                "no coordinator leads",
+                "the cluster has no leader",
                 "more than half",
             ),
             (
                 |it| it.status.coordinators[1].silent_since = BEFORE.to_owned(),
                 Level::Warning,
                 "coordinator 2 at c2:1 does not answer",
-                "if one more is lost, the cluster stands still; start it",
+                "if one more is lost, the cluster halts; start it",
             ),
             (
                 |it| it.status.coordinators[1].catching_up = true,
@@ -732,7 +732,7 @@ mod tests {
             (
                 |it| it.status.workers[0].locality = "region=us".to_owned(),
                 Level::Critical,
-                "no worker runs in region=eu, where member m of source bank is",
+                "no worker runs in region=eu for member m of source bank",
                 "--locality region=eu",
             ),
             (
@@ -763,7 +763,7 @@ mod tests {
                     it.schedules[0].state = "job 8 had a problem".to_owned();
                 },
                 Level::Warning,
-                "the newest backup of source bank lacks something",
+                "the newest backup of source bank is incomplete",
                 "holdfast job show 8",
             ),
             (
@@ -822,7 +822,7 @@ mod tests {
                 |it| job(it).waits[0].since = BEFORE.to_owned(),
                 Level::Warning,
                 "job 9 (BACKUP) waits for member m: away",
-                "the job fails at 2026-12-24T10:00:00Z if that lasts; holdfast job show 9",
+                "the job fails at 2026-12-24T10:00:00Z if this continues; holdfast job show 9",
             ),
             (
                 |it| {
@@ -842,13 +842,13 @@ mod tests {
                     job(it).finished = BEFORE.to_owned();
                 },
                 Level::Warning,
-                "could not be removed",
+                "could not be rolled back",
                 "holdfast job show 9",
             ),
             (
                 |it| it.status.holds[0].standings[0].wal_retained_bytes = 9 << 30,
                 Level::Warning,
-                "hold 5 keeps 9.0 GiB of log on member m of source bank",
+                "hold 5 retains 9.0 GiB of WAL on member m of source bank",
                 "back up source bank",
             ),
             (
@@ -865,7 +865,7 @@ mod tests {
                     it.status.foreign_slots = vec![slot(1 << 20), slot(3 << 30)];
                 },
                 Level::Warning,
-                "slot holdfast_t_7_5 on member m of source bank keeps 3.0 GiB of log",
+                "slot holdfast_t_7_5 on member m of source bank retains 3.0 GiB of WAL",
                 "holdfast source check bank",
             ),
             (
@@ -889,7 +889,7 @@ mod tests {
                     it.unanswered.push(fault);
                 },
                 Level::Critical,
-                "does not say all of itself: gone",
+                "status is unavailable: gone",
                 "holdfast status",
             ),
             (
@@ -898,7 +898,7 @@ mod tests {
                     it.unanswered.push(fault);
                 },
                 Level::Warning,
-                "does not say all of itself: too old",
+                "status is unavailable: too old",
                 "finish the upgrade",
             ),
         ];

@@ -63,7 +63,7 @@ impl Credentials {
             }
         });
         let mut value = AsciiMetadataValue::try_from(header.expose())
-            .map_err(|_| invalid("the token has characters that no token has"))?;
+            .map_err(|_| invalid("the token contains invalid characters"))?;
         value.set_sensitive(true);
         Ok(value)
     }

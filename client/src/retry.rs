@@ -124,7 +124,7 @@ impl Endpoints {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
                 format!(
-                    "{} coordinator addresses given, 1 to {MAX_ADDRESSES} are needed",
+                    "{} coordinator addresses were given, but 1 to {MAX_ADDRESSES} are needed",
                     addresses.len()
                 ),
             )
@@ -285,7 +285,7 @@ impl Endpoints {
                 format!("cannot reach coordinator {address}: {}", fault.message),
             )
             .hint(
-                "check that `holdfast start` runs there, and give all coordinators with --coordinator or HOLDFAST_COORDINATOR",
+                "check that `holdfast start` is running there, and give all coordinators with --coordinator or HOLDFAST_COORDINATOR",
             );
         }
         let fault = status_to_fault(status, idempotency.call_kind());
@@ -294,7 +294,7 @@ impl Endpoints {
         }
         let fault = fault.context(format!("coordinator {address}"));
         if fault.code == ErrorCode::Unknown {
-            fault.hint("the request may or may not have taken effect: look before you repeat it")
+            fault.hint("the request may or may not have taken effect: check before you repeat it")
         } else {
             fault
         }

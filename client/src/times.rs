@@ -39,8 +39,9 @@ impl Zone {
                 ),
             )
             .hint(
-                "write a time such as '2026-11-23 19:08:00', a time ago such as '-10s', an exact position such as \
-                 1763924880500000.0000000000, or a place in a PostgreSQL server's log such as '16/B374D848'",
+                "write a time such as '2026-11-23 19:08:00', an offset from now such as '-10s', \
+                 an exact position such as 1763924880500000.0000000000, or a PostgreSQL LSN such \
+                 as '16/B374D848'",
             )),
         }
     }
@@ -84,7 +85,7 @@ impl Zone {
                     ErrorCode::InvalidArgument,
                     format!("\"{}\" is in the past", text.escape_debug()),
                 )
-                .hint("write 'now', a time, or a time from now on such as '1h'"));
+                .hint("write 'now', a time, or an offset from now such as '1h'"));
             }
             None => self.read(&text, now)?,
         };
@@ -166,7 +167,7 @@ mod tests {
             ("soon", "neither"),
             ("", "neither"),
             ("12", "neither"),
-            ("12/22/2026 06:00", "year, month and day"),
+            ("12/22/2026 06:00", "year-month-day"),
         ] {
             let fault = Zone::utc().as_of(text, now()).expect_err(text);
             assert_eq!(fault.code, ErrorCode::InvalidArgument);

@@ -157,7 +157,7 @@ impl Zone {
         Err(Fault::new(
             ErrorCode::InvalidArgument,
             format!(
-                "{} {what} in {}, where clocks are changed then",
+                "{} {what} in {}, because the clocks change then",
                 plain_form(shown),
                 self.0.iana_name().unwrap_or("this time zone")
             ),
@@ -174,9 +174,9 @@ fn named_in_text(name: &str) -> Result<Zone, Fault> {
     zone.ok_or_else(|| {
         Fault::new(
             ErrorCode::InvalidArgument,
-            format!("\"{}\" names no time zone", name.escape_debug()),
+            format!("\"{}\" is not a known time zone", name.escape_debug()),
         )
-        .hint("write hours from 00 to 23, and after the time an offset such as +01:00 or a name such as Europe/Berlin")
+        .hint("write hours from 00 to 23, followed by an offset such as +01:00 or a zone name such as Europe/Berlin")
     })
 }
 
@@ -205,10 +205,7 @@ fn other_order(text: &str) -> Option<Fault> {
     (!forms.is_empty()).then(|| {
         Fault::new(
             ErrorCode::InvalidArgument,
-            format!(
-                "\"{}\" is not in the order of year, month and day",
-                text.escape_debug()
-            ),
+            format!("\"{}\" is not in year-month-day order", text.escape_debug()),
         )
         .hint(format!("write {}", forms.join(" or ")))
     })
@@ -350,7 +347,7 @@ mod tests {
         }
         for text in ["2026-07-22 06:00 CET", "2026-07-22 06:00 PM"] {
             let fault = berlin().read(text, now()).expect_err(text);
-            assert!(fault.message.contains("no time zone"), "{fault}");
+            assert!(fault.message.contains("not a known time zone"), "{fault}");
         }
     }
 

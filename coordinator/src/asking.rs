@@ -61,7 +61,7 @@ async fn wait(
 fn gone(worker: &WorkerId) -> Fault {
     Fault::new(
         ErrorCode::Unavailable,
-        format!("worker {worker}, which was asked, went away"),
+        format!("worker {worker} disconnected before it answered"),
     )
     .hint("try again in a moment")
 }
@@ -81,7 +81,7 @@ fn nobody(member: &MemberRecord) -> Fault {
     Fault::new(
         ErrorCode::Unavailable,
         format!(
-            "no worker is connected that may touch member {}, which is in {place}",
+            "no worker is connected for member {}, which is in {place}",
             member.name
         ),
     )

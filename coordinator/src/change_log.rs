@@ -14,7 +14,7 @@ pub(crate) fn note(action: &Action, result: &Result<Outcome, Fault>) {
         }
         Err(fault) if fault.code == ErrorCode::Unknown => {
             if let Some(change) = describe(action) {
-                tracing::warn!(%fault, "perhaps: {change}");
+                tracing::warn!(%fault, "outcome unknown: {change}");
             }
         }
         // The change was not made, and the requester receives the error.
@@ -77,7 +77,7 @@ fn describe(action: &Action) -> Option<String> {
             let done = match verb {
                 ScheduleVerb::Pause => "paused",
                 ScheduleVerb::Resume { .. } => "resumed",
-                ScheduleVerb::RunNow => "runs now",
+                ScheduleVerb::RunNow => "triggered",
                 ScheduleVerb::Drop => "dropped",
             };
             format!("schedule {schedule} {done}")

@@ -92,7 +92,7 @@ pub(crate) async fn open_chain(
                 ErrorCode::FailedPrecondition,
                 format!("the chain {full} is not encrypted, and a key was given"),
             )
-            .hint("leave the key out; what is to be encrypted starts a chain of its own, with a full backup"))
+            .hint("leave the key out, or take a full backup to start a new, encrypted chain"))
         };
     };
     let key = in_time(core.keys.open(&info, given)).await?;
@@ -118,7 +118,7 @@ pub(crate) async fn open_keys(
             ErrorCode::FailedPrecondition,
             format!("the chain {full} is not encrypted"),
         )
-        .hint("what is to be encrypted starts a chain of its own, with a full backup")
+        .hint("take a full backup to start a new, encrypted chain")
     })?;
     let key = in_time(core.keys.open(&info, given)).await?;
     let sealed = store.with_envelope(Envelope::Sealed(key.clone()));

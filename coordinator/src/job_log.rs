@@ -155,7 +155,7 @@ impl JobLog {
                     && !followed.is_paused
                 {
                     let seconds = now.saturating_sub(over.since).as_secs();
-                    tracing::info!(seconds, "job {job} goes on");
+                    tracing::info!(seconds, "job {job} continues");
                 }
                 continue;
             };

@@ -156,7 +156,7 @@ pub(crate) fn written(
         Some(first) => Ok((first, lines.collect())),
         None => Err(Fault::new(
             ErrorCode::Corrupted,
-            format!("how {address} is reached is not kept"),
+            format!("no URI is stored for {address}"),
         )),
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn write_part(
                 Fault::new(
                     ErrorCode::Internal,
                     format!(
-                        "member {} is beyond what a file list can number",
+                        "member number {} is too large for a file list",
                         entry.member
                     ),
                 )
@@ -151,7 +151,7 @@ pub(crate) fn nothing_held(manifest: &Manifest) -> Option<Fault> {
     });
     let mut missing = members().flat_map(|member| manifest.missing_on(member));
     let (name, why) = missing.next().filter(|_| !is_held)?;
-    let message = format!("nothing that was asked for could be read: {name}: {why}");
+    let message = format!("none of the requested objects could be read: {name}: {why}");
     Some(Fault::new(ErrorCode::FailedPrecondition, message))
 }
 

@@ -60,7 +60,7 @@ pub(crate) async fn look_at_all(
 pub(crate) fn no_leader() -> Fault {
     Fault::new(
         ErrorCode::NoLeader,
-        "members are looked at through the leader, and there is none that can be reached",
+        "cannot check members: no leader is reachable",
     )
     .hint("try again in a moment, or see `holdfast status`")
 }
@@ -77,7 +77,7 @@ async fn look(
         String::from_utf8(report.report.into()).map_err(|_| {
             Fault::new(
                 ErrorCode::Internal,
-                format!("what worker {worker} says of it cannot be read"),
+                format!("cannot read the report of worker {worker}"),
             )
         })
     });
@@ -109,12 +109,12 @@ fn unasked(member: &MemberRecord) -> v1::CheckedMember {
     let fault = Fault::new(
         ErrorCode::DeadlineExceeded,
         format!(
-            "there was no word of member {} within {} s",
+            "no report on member {} arrived within {} s",
             member.name,
             ALL_TIMEOUT.as_secs()
         ),
     )
-    .hint("ask for single members by name");
+    .hint("check the members one at a time, by name");
     view(member, String::new(), Err(fault))
 }
 
@@ -129,9 +129,9 @@ fn shortened(checked: v1::CheckedMember, room: &mut usize) -> v1::CheckedMember 
             fault: Some(fault_to_wire(
                 &Fault::new(
                     ErrorCode::ResourceExhausted,
-                    "the reports of all members are too long for one answer",
+                    "the reports of all members are too long for one response",
                 )
-                .hint("ask for single members by name"),
+                .hint("check the members one at a time, by name"),
             )),
             report: String::new(),
             ..checked

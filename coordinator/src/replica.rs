@@ -134,7 +134,7 @@ impl Replica {
             Ok(_) => {
                 let attempts = self.failures.swap(0, Ordering::Relaxed);
                 if attempts > 0 {
-                    tracing::info!(attempts, "the state can be changed again");
+                    tracing::info!(attempts, "the ledger accepts changes again");
                 }
             }
             // There were too many proposals at once, or this one was too large.
@@ -143,7 +143,7 @@ impl Replica {
             Err(fault) if fault.code == ErrorCode::StorageFull => {}
             Err(fault) if fault.is_retryable() => {
                 if self.failures.fetch_add(1, Ordering::Relaxed) == 0 {
-                    tracing::warn!(%fault, "the state cannot be changed");
+                    tracing::warn!(%fault, "cannot commit changes to the ledger");
                 }
             }
             Err(_) => {}
@@ -193,9 +193,10 @@ impl Replica {
         let raised = async { while !self.is_upgraded() && applied.changed().await.is_ok() {} };
         drop(tokio::time::timeout(UPGRADE_PATIENCE, raised).await);
         self.is_upgraded().then_some(()).ok_or_else(|| {
-            let message = "not every coordinator has confirmed that it knows this change";
-            Fault::new(ErrorCode::FailedPrecondition, message)
-                .hint("see with `holdfast status` that all of them run, and run this release")
+            let message = "not every coordinator has confirmed that it supports this change";
+            Fault::new(ErrorCode::FailedPrecondition, message).hint(
+                "check with `holdfast status` that all coordinators are up and run this release",
+            )
         })
     }
 
@@ -270,7 +271,7 @@ pub(crate) fn own_term(leadership: &Leadership) -> Option<u64> {
 
 fn runs_earlier_release(node: NodeId) -> Fault {
     let message =
-        format!("coordinator {node} runs an earlier release, which does not know this change");
+        format!("coordinator {node} runs an earlier release, which does not support this change");
     Fault::new(ErrorCode::FailedPrecondition, message)
         .hint("finish the upgrade first: coordinators, then workers")
 }

@@ -147,7 +147,7 @@ fn serve(
             router = router.add_service(reflection.max_decoding_message_size(MAX_QUERY));
         }
         // The descriptors are built in, so this is a defect. It should not stop the cluster.
-        Err(error) => tracing::error!(%error, "no reflection"),
+        Err(error) => tracing::error!(%error, "cannot start gRPC reflection"),
     }
     let closing = core.closing.clone();
     let node = core.config.raft.node;
@@ -311,7 +311,7 @@ impl CoordinatorHandle {
         tokio::spawn(async move {
             while core.replica.read(Ledger::cluster).is_none() && !core.closing.is_cancelled() {
                 if let Err(fault) = init_cluster(&core, &members).await {
-                    tracing::warn!(%fault, "cluster not founded yet");
+                    tracing::warn!(%fault, "cannot initialise the cluster yet");
                     tokio::time::sleep(INIT_PAUSE).await;
                 }
             }

@@ -161,7 +161,7 @@ impl Sessions {
             Err(error) => {
                 let full = matches!(error, mpsc::error::TrySendError::Full(_));
                 if full {
-                    tracing::warn!(%worker, "worker does not read its messages, closing its stream");
+                    tracing::warn!(%worker, "worker is not reading its messages, closing its stream");
                 }
                 session.closed.cancel();
                 workers.open.remove(worker);

@@ -363,7 +363,7 @@ fn main() {
             cluster.report("half of them done");
         }
     }
-    cluster.report("all done, manifest owed");
+    cluster.report("all done, manifest pending");
     let checkpoints = (2 * granted) as f64;
     println!(
         "{checkpoints} checkpoints (with their grants and parts, {} bytes each): \

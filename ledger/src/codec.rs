@@ -97,7 +97,7 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     let value = match u16::from_le_bytes(*version) {
         POSITIONAL => decode_positional(payload),
         TAGGED => decode_tagged(payload),
-        0 => return Err(corrupted(format!("the {what} has no known version"))),
+        0 => return Err(corrupted(format!("the {what} has an unknown version"))),
         newer => {
             let message =
                 format!("the {what} has version {newer}, and this build reads up to {TAGGED}");
@@ -137,7 +137,7 @@ fn decode_tagged<T: Serialize + DeserializeOwned>(payload: &[u8]) -> Result<T, F
 fn check_end(rest: &[u8]) -> Result<(), Fault> {
     match rest.len() {
         0 => Ok(()),
-        extra => Err(corrupted(format!("{extra} bytes too many"))),
+        extra => Err(corrupted(format!("{extra} trailing bytes"))),
     }
 }
 

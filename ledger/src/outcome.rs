@@ -12,8 +12,8 @@ pub enum Outcome {
     NoOp,
     /// Refused.
     ///
-    /// At command level 0 the text enters the chain digest. A reworded message needs a row in
-    /// `version_1::DIGEST_TEXTS`.
+    /// At command level 0 the text enters the chain digest. A reworded message or hint needs a row
+    /// in `version_1::DIGEST_TEXTS`.
     Refused(Fault),
     /// The submitted job, or the existing job with the same request key.
     Job {

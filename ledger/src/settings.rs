@@ -192,7 +192,7 @@ impl Settings {
                 format!("{value} is out of range for the setting {setting}"),
             )
             .hint(format!(
-                "it takes {} to {}, and is {} by default",
+                "its range is {} to {}, and its default is {}",
                 range.start(),
                 range.end(),
                 setting.default_value()

@@ -129,9 +129,9 @@ pub(crate) mod job_body {
     }
 }
 
-/// Refusals whose message has changed: today's text, and the text that level 0 hashes into the
+/// Reworded messages and hints of refusals: today's text, and the text that level 0 hashes into the
 /// chain digest. The second is input to the hash only, and is never shown, sent or stored.
-const DIGEST_TEXTS: [(&str, &str); 6] = [
+const DIGEST_TEXTS: &[(&str, &str)] = &[
     (
         "job {}: cannot pause a job in state {}",
         "job {}: job with status {} cannot be requested to be paused",
@@ -156,19 +156,118 @@ const DIGEST_TEXTS: [(&str, &str); 6] = [
         "schedule {} is paused, so it cannot run now",
         "cannot execute a paused schedule; schedule {} is paused",
     ),
+    (
+        "to create another cluster, start its nodes with empty data directories",
+        "to make another cluster, start its nodes with empty data directories",
+    ),
+    (
+        "a cluster compacts only its own backups: take a full backup, which starts a new chain",
+        "only what this cluster has backed up is compacted: take a full backup, which starts a new chain",
+    ),
+    (
+        "cannot merge the layer '{}' in '{}': this cluster has no record of it",
+        "this cluster does not know the layer '{}' in '{}', which is to be merged",
+    ),
+    (
+        "drop the schedule, or give it another collection; a connection's secrets can be changed at any time",
+        "drop the schedule, or move it; secrets of a connection may be changed at any time",
+    ),
+    (
+        "connection {} cannot change its destination while {}",
+        "connection {} cannot lead elsewhere while {}",
+    ),
+    (
+        "wait until the chain is no longer needed, then run the expiry again",
+        "wait until it is needed no more, and expire again",
+    ),
+    (
+        "source {} no longer retains the history needed to continue the chain '{}' in '{}'",
+        "source {} does not keep the history that the chain '{}' in '{}' goes on with",
+    ),
+    (
+        "job {} is already removing chains from '{}'",
+        "job {} removes chains of '{}' at present",
+    ),
+    (
+        "wait for that job to end, or resume or cancel it",
+        "wait for its end, or resume or cancel it",
+    ),
+    (
+        "the job has ended: submit a new one if you still need it",
+        "the job is over: submit it again if it is still wanted",
+    ),
+    (
+        "the job is being rolled back: wait until that has finished",
+        "what the job did is being undone: wait until that has ended",
+    ),
+    (
+        "a schedule's cron expression must have 1 to {} bytes",
+        "a schedule's cadence has 1 to {} bytes",
+    ),
+    (
+        "a schedule's label must have 1 to {} bytes",
+        "a schedule's label has 1 to {} bytes",
+    ),
+    (
+        "generate new ids and try again",
+        "draw new ids and try again",
+    ),
+    ("drop a schedule that is no longer used", "drop some"),
+    (
+        "the keys of schedule {} were changed {} times since the last incremental, and the old keys must be kept until the next one",
+        "the keys of schedule {} were changed {} times since an incremental was taken, and all are kept until then",
+    ),
+    (
+        "the limit of {} schedules is reached",
+        "there are {} schedules, and no more may be",
+    ),
+    (
+        "take a full backup to start a new chain for this source",
+        "start a chain of its own with a full backup",
+    ),
+    (
+        "the chain '{}' in '{}' belongs to source {}, not {}",
+        "the chain '{}' in '{}' is of source {}, not {}",
+    ),
+    (
+        "wait until the job has been cleaned up, which shows whether the layer exists",
+        "wait until the job is swept: then it is known whether the layer exists",
+    ),
+    (
+        "{} jobs are unfinished, and the limit is {}",
+        "{} jobs are under way, and no more than {} may be",
+    ),
+    (
+        "give every worker its own id; if this one was restarted, the old process is removed when its lease expires",
+        "give every worker its own id; if this one was restarted, its predecessor is forgotten once its lease has run out",
+    ),
+    (
+        "release leases before offering fewer slots",
+        "give leases back before offering less",
+    ),
+    (
+        "its range is {} to {}, and its default is {}",
+        "it takes {} to {}, and is {} by default",
+    ),
 ];
 
 /// A refusal as it enters the chain digest at level 0.
 pub(crate) fn digest_fault(fault: &Fault) -> Fault {
+    Fault {
+        message: digest_text(&fault.message),
+        hint: fault.hint.as_deref().map(digest_text),
+        ..fault.clone()
+    }
+}
+
+/// A message or hint as it enters the chain digest at level 0.
+fn digest_text(shown: &str) -> String {
     let hashed = DIGEST_TEXTS.iter().find_map(|(today, hashed)| {
-        let values = values_in(&fault.message, today)?.into_iter().chain([""]);
+        let values = values_in(shown, today)?.into_iter().chain([""]);
         let pairs = hashed.split("{}").zip(values);
         Some(pairs.flat_map(|(text, value)| [text, value]).collect())
     });
-    Fault {
-        message: hashed.unwrap_or_else(|| fault.message.clone()),
-        ..fault.clone()
-    }
+    hashed.unwrap_or_else(|| shown.to_owned())
 }
 
 /// The values that stand for each `{}` of the template, if the message matches it.
@@ -185,4 +284,23 @@ fn values_in<'a>(message: &'a str, template: &str) -> Option<Vec<&'a str>> {
         rest = after;
     }
     rest.is_empty().then_some(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Fills each `{}` with a different value.
+    fn filled(template: &str) -> String {
+        (0..template.matches("{}").count()).fold(template.to_owned(), |text, number| {
+            text.replacen("{}", &format!("value{number}"), 1)
+        })
+    }
+
+    #[test]
+    fn every_reworded_text_is_hashed_as_released() {
+        for (today, hashed) in DIGEST_TEXTS {
+            assert_eq!(digest_text(&filled(today)), filled(hashed));
+        }
+    }
 }

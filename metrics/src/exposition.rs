@@ -68,7 +68,7 @@ impl ScrapeData {
         ];
         page.figures(
             "holdfast_build",
-            "The coordinator that answers",
+            "The coordinator that serves these metrics",
             [(about, 1.0)],
         );
         page.figure(
@@ -78,22 +78,22 @@ impl ScrapeData {
         );
         page.figure(
             "holdfast_is_leader",
-            "Whether it is the leader",
+            "Whether this coordinator is the leader",
             flag(status.leader == status.node),
         );
         page.figure(
             "holdfast_storage_full",
-            "Whether its disk is nearly full, so that it takes no new work if it has to lead",
+            "Whether this coordinator's disk is nearly full; as the leader it then accepts no new work",
             flag(status.storage_full),
         );
         page.figure(
             "holdfast_open",
-            "Whether it or the leader listens beyond loopback without requiring authentication",
+            "Whether this coordinator or the leader listens beyond loopback without requiring authentication",
             flag(status.open),
         );
         page.figure(
             "holdfast_applied_index",
-            "The last change of the cluster's state that it has applied",
+            "Index of the last ledger entry that this coordinator has applied",
             status.applied_index as f64,
         );
         let settled = [
@@ -102,7 +102,7 @@ impl ScrapeData {
         ];
         page.figures(
             "holdfast_proposal_seconds",
-            "How long changes take to be committed and applied, by quantile; the leader's since it started",
+            "Time to commit and apply a change, by quantile; measured by the leader since it started",
             settled.map(|(share, micros)| {
                 (vec![("quantile", share.to_owned())], micros as f64 / 1e6)
             }),
@@ -115,12 +115,12 @@ impl ScrapeData {
         };
         page.figures(
             "holdfast_worker_connected",
-            "Whether a worker speaks with the leader; told by the leader alone. A missing worker is 0 until it is removed",
+            "Whether a worker is connected to the leader; only the leader reports this. A missing worker is 0 until it is removed",
             (status.workers.iter()).map(|worker| (of(worker), flag(worker.connected))),
         );
         page.figures(
             "holdfast_worker_leases",
-            "Tasks that a worker has",
+            "Tasks leased to a worker",
             (status.workers.iter()).map(|worker| (of(worker), f64::from(worker.leases))),
         );
     }
@@ -138,12 +138,12 @@ impl ScrapeData {
         };
         page.figures(
             "holdfast_coordinator_up",
-            "Whether a coordinator answers the others",
+            "Whether a coordinator responds to the other coordinators",
             figures(|coordinator| coordinator.silent_since.is_empty()),
         );
         page.figures(
             "holdfast_coordinator_storage_full",
-            "Whether the disk of a coordinator is nearly full, so that it takes no new work if it has to lead",
+            "Whether a coordinator's disk is nearly full; as the leader it then accepts no new work",
             figures(|coordinator| coordinator.storage_full),
         );
     }
@@ -152,7 +152,7 @@ impl ScrapeData {
         let problems = self.health.problems(self.now, None);
         page.figures(
             "holdfast_problems",
-            "What needs a person, as `holdfast health` tells it, by level",
+            "Problems that `holdfast health` reports, by level",
             Level::ALL.map(|level| {
                 let count = problems.iter().filter(|it| it.level == level).count();
                 (vec![("level", level.to_string())], count as f64)
@@ -163,7 +163,7 @@ impl ScrapeData {
     fn sources(&self, page: &mut Page) {
         page.figures(
             "holdfast_source_protected_until_timestamp_seconds",
-            "Until when a source can be restored, in seconds since 1970; 0: it has no backup. Of parts that are backed up by themselves the one that is furthest behind counts",
+            "Latest time to which a source can be restored, in seconds since 1970; 0 if it has no backup. If parts are backed up separately, the oldest part counts",
             self.health.sources.iter().map(|source| {
                 let labels = vec![("source", source.name.clone())];
                 (labels, seconds(protected_until(source)))
@@ -182,7 +182,7 @@ impl ScrapeData {
         };
         page.figures(
             "holdfast_schedule_overdue_seconds",
-            "For how long there ought to have been a newer backup than there is; 0: all is well",
+            "How long a backup has been overdue; 0 if none is overdue",
             self.health.schedules.iter().map(|schedule| {
                 let since: Option<Timestamp> = schedule.overdue_since.parse().ok();
                 let late = since.map_or(0.0, |since| self.now.since(since).0 as f64 / 1000.0);
@@ -191,7 +191,7 @@ impl ScrapeData {
         );
         page.figures(
             "holdfast_schedule_newest_backup_timestamp_seconds",
-            "Until when what a schedule backs up can be restored, in seconds since 1970; absent: there is no backup",
+            "Latest time to which a schedule's data can be restored, in seconds since 1970; absent if there is no backup",
             self.health.schedules.iter().filter_map(|schedule| {
                 let newest: Timestamp = schedule.newest_backup.parse().ok()?;
                 Some((of(schedule), newest.as_micros() as f64 / 1e6))
@@ -199,7 +199,7 @@ impl ScrapeData {
         );
         page.figures(
             "holdfast_schedule_active",
-            "Whether a schedule runs; 0: it is paused, or waits for its first full",
+            "Whether a schedule is active; 0 if it is paused or waiting for its first full backup",
             (self.health.schedules.iter())
                 .map(|schedule| (of(schedule), flag(schedule.status == "ACTIVE"))),
         );
@@ -225,12 +225,12 @@ impl ScrapeData {
         };
         page.figures(
             "holdfast_hold_wal_retained_bytes",
-            "Log that a hold keeps on its server's disk; told by the leader alone",
+            "WAL that a hold retains on its server's disk; only the leader reports this",
             figures(|standing| standing.wal_retained_bytes),
         );
         page.figures(
             "holdfast_hold_wal_budget_bytes",
-            "How much log it may keep before it is given up",
+            "WAL that a hold may retain before it is dropped",
             figures(|standing| standing.wal_budget_bytes),
         );
     }
@@ -274,23 +274,23 @@ fn count_jobs(jobs: &[v1::Job], page: &mut Page) {
     };
     page.figures(
         "holdfast_jobs",
-        "Jobs that the cluster remembers, by kind and state",
+        "Jobs in the cluster's job history, by kind and state",
         counts.into_iter().map(by_state),
     );
     page.figures(
         "holdfast_job_newest_end_timestamp_seconds",
-        "When the newest job of a kind ended in a state, in seconds since 1970; 0: the cluster remembers none",
+        "When the newest job of a kind ended in a state, in seconds since 1970; 0 if the job history has none",
         ends.into_iter().map(by_state),
     );
     page.figures(
         "holdfast_jobs_with_problems",
-        "Jobs that succeeded without all of what was asked for, of those that the cluster remembers",
+        "Jobs in the job history that succeeded but skipped some objects",
         (partial.into_iter()).map(|(kind, count)| (vec![("kind", kind.to_owned())], count)),
     );
     let running = jobs.iter().filter(|job| job.finished.is_empty());
     page.figures(
         "holdfast_job_fraction_completed",
-        "How far a job is that has not ended, 0 to 1",
+        "Progress of an unfinished job, from 0 to 1",
         running.map(|job| {
             let labels = vec![("job", job.id.to_string()), ("kind", job.kind.clone())];
             (labels, job.fraction_completed)

@@ -87,7 +87,7 @@ async fn accept(mut listener: Box<dyn Listener>, env: Env, logins: Arc<dyn Login
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection for metrics could not be accepted");
+                tracing::warn!(%error, "cannot accept a metrics connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -115,7 +115,7 @@ async fn serve(connection: Connection, env: &Env, logins: &dyn Logins) {
         .serve_connection(TokioIo::new(connection.socket), answering)
         .await;
     if let Err(error) = served {
-        tracing::debug!(peer = connection.peer, %error, "a scraper has gone");
+        tracing::debug!(peer = connection.peer, %error, "a scraper disconnected");
     }
 }
 
@@ -153,13 +153,16 @@ async fn answer(
             let taken = taken.unwrap_or_else(|_| {
                 Err(Fault::new(
                     ErrorCode::Unavailable,
-                    "the cluster takes too long to answer",
+                    "the cluster did not answer in time",
                 ))
             });
             let text = taken.map(|snapshot| snapshot.text());
             match text {
                 Ok(Ok(text)) => page(StatusCode::OK, OPEN_METRICS, text),
-                Ok(Err(_)) => plain(StatusCode::INTERNAL_SERVER_ERROR, "no text".to_owned()),
+                Ok(Err(_)) => plain(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    "cannot encode the metrics".to_owned(),
+                ),
                 Err(fault) => error_page(&fault),
             }
         }

@@ -109,7 +109,7 @@ impl ClusterKey {
         if file.check_value() != keys.file.check_value() || file.tag() != keys.file.tag() {
             let message = format!("{} now holds the key of another cluster", self.origin);
             return Err(Fault::new(ErrorCode::WrongCluster, message).hint(
-                "copy the file of another machine back; `holdfast cluster-key` changes the key",
+                "restore the file from another machine of this cluster; to change the key, use `holdfast cluster-key`",
             ));
         }
         let has_changed = file != keys.file;
@@ -226,7 +226,7 @@ impl ClusterKey {
             ),
             SealPurpose::Verifier(user) => (
                 format!("the password of user {user}"),
-                "set another with `holdfast user password`",
+                "set a new one with `holdfast user password`",
             ),
         };
         let file = match self.origin() {

@@ -25,10 +25,10 @@ pub fn verifier_of(password: &str, entropy: &dyn Entropy) -> Result<ScramVerifie
         return password.parse();
     }
     if is_md5(password) {
-        return Err(refuse(
-            "a hash made with md5 cannot be used: only SCRAM-SHA-256 is spoken here",
-        )
-        .hint("give the password itself, or its SCRAM-SHA-256 verifier"));
+        return Err(
+            refuse("an md5 password hash cannot be used: only SCRAM-SHA-256 is supported")
+                .hint("give the password itself, or its SCRAM-SHA-256 verifier"),
+        );
     }
     if password.is_empty() {
         return Err(refuse("the password is empty"));
@@ -39,7 +39,7 @@ pub fn verifier_of(password: &str, entropy: &dyn Entropy) -> Result<ScramVerifie
         )));
     }
     if password.contains('\0') {
-        return Err(refuse("a password cannot hold the character NUL"));
+        return Err(refuse("a password cannot contain a NUL character"));
     }
     let mut salt = [0; SALT_BYTES];
     entropy.fill(&mut salt);
@@ -131,7 +131,7 @@ mod tests {
             ("a\0b", "NUL"),
             ("x".repeat(1025).as_str(), "longer"),
             ("md5c0ffeec0ffeec0ffeec0ffeec0ffeec0", "md5"),
-            ("SCRAM-SHA-256$4096:x", "no SCRAM-SHA-256 verifier"),
+            ("SCRAM-SHA-256$4096:x", "not a SCRAM-SHA-256 verifier"),
         ] {
             let fault = verifier_of(password, &SystemEntropy).expect_err(why);
             assert_eq!(fault.code, ErrorCode::InvalidArgument);

@@ -53,7 +53,7 @@ impl<A: Actor> fmt::Debug for Supervised<A> {
 
 /// A message was not accepted, because the mailbox is full or the actor is restarting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the actor does not take messages at present")]
+#[error("the actor is not accepting messages")]
 pub struct Busy;
 
 impl<A: Actor<Context = Context<A>>> Supervised<A> {

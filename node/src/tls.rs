@@ -132,7 +132,7 @@ impl Tls {
     ///
     /// Its listeners accept both TLS and plaintext, and record the peer's identity: each service
     /// decides whom it serves. Its outgoing connections use TLS. They fall back to plaintext only
-    /// if the server does not speak TLS, and only while `plaintext` allows it.
+    /// if the server does not support TLS, and only while `plaintext` allows it.
     #[must_use]
     pub fn net(&self, plaintext: PlaintextPolicy) -> Arc<dyn Net> {
         Arc::new(TlsNet::new(self.clone(), plaintext))

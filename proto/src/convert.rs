@@ -129,7 +129,7 @@ pub fn from_json<T: DeserializeOwned>(bytes: &[u8], field: &str) -> Result<T, Fa
             field,
             &format!("cannot be read (column {})", error.column()),
         )
-        .hint("is the peer of a newer version?")
+        .hint("the peer may run a newer release")
     })
 }
 

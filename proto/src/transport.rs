@@ -80,7 +80,8 @@ pub fn channel(
                 let connection = net.connect_within(&address, timeout).await?;
                 let is_plaintext = *connection.identity.get() == Identity::Plaintext;
                 if options.confidential && is_plaintext && !is_loopback(&connection.peer) {
-                    let message = "it offers no TLS, and credentials are never sent without";
+                    let message =
+                        "it does not offer TLS, and credentials are never sent unencrypted";
                     return Err(io::Error::other(message));
                 }
                 Ok::<_, io::Error>(hyper_util::rt::TokioIo::new(IncomingSocket {

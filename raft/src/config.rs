@@ -142,9 +142,9 @@ impl RaftConfig {
         config.validate().map_err(|error| {
             Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("raft timing of node {} is not usable: {error}", self.node),
+                format!("the raft timing of node {} is invalid: {error}", self.node),
             )
-            .hint("the heartbeat must be shorter than election_min, and that shorter than election_max")
+            .hint("the heartbeat must be shorter than election_min, and election_min shorter than election_max")
         })
     }
 }

@@ -302,11 +302,11 @@ impl Core {
             Fault::new(
                 ErrorCode::ResourceExhausted,
                 format!(
-                    "node {} has {} proposals in flight and takes no more",
+                    "node {} has reached its limit of {} proposals in flight",
                     self.config.node, self.config.max_in_flight
                 ),
             )
-            .hint("ask again in a moment")
+            .hint("try again in a moment")
         })
     }
 
@@ -318,7 +318,7 @@ impl Core {
         let quorum = if self.identity.cluster().is_none() {
             "run `holdfast init` once, or add this node to a cluster"
         } else {
-            "see that a majority of the coordinators runs and can reach each other"
+            "check that a majority of the coordinators are running and can reach each other"
         };
         Fault::new(
             ErrorCode::NoLeader,
@@ -347,11 +347,11 @@ impl Core {
         Fault::new(
             ErrorCode::Unknown,
             format!(
-                "node {} handed a command over and does not know what became of it",
+                "node {} submitted a command, but its outcome is unknown",
                 self.config.node
             ),
         )
-        .hint("look at the state, or repeat the request with the same request key")
+        .hint("check whether it took effect, or repeat the request with the same request key")
     }
 
     pub(crate) fn disk_fault(&self) -> Fault {
@@ -380,7 +380,7 @@ impl Core {
                 ErrorCode::Unavailable,
                 format!("raft storage of node {}: {error}", self.config.node),
             )
-            .hint("see to this node's disk and start it again"),
+            .hint("check this node's disk, then restart the node"),
         }
     }
 }

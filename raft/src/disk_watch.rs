@@ -56,7 +56,7 @@ async fn check_free_space(core: &Core) {
     let free = match core.env.blocking(move || disk.available(&data_dir)).await {
         Ok(free) => free,
         Err(error) => {
-            tracing::warn!(%node, dir = core.config.data_dir, %error, "cannot tell the free space");
+            tracing::warn!(%node, dir = core.config.data_dir, %error, "cannot determine the free disk space");
             return;
         }
     };
@@ -79,7 +79,7 @@ async fn check_free_space(core: &Core) {
     };
     room.cramped_since.store(since, Ordering::Relaxed);
     if is_cramped {
-        tracing::error!(%node, free, "no coordinator that could lead has room: no new work is accepted");
+        tracing::error!(%node, free, "every coordinator that could lead is low on disk space: no new work is accepted");
     }
 }
 
@@ -95,7 +95,7 @@ async fn hand_over(core: &Core) -> bool {
         match core.transfer_as_leader(member.node.0).await {
             Ok(()) => return true,
             Err(fault) => {
-                tracing::debug!(node = %core.config.node, %fault, "node {} does not take over", member.node);
+                tracing::debug!(node = %core.config.node, %fault, "node {} did not take over as leader", member.node);
             }
         }
     }

@@ -209,7 +209,7 @@ impl Identity {
         } else {
             Err(Fault::new(
                 ErrorCode::WrongCluster,
-                format!("a message for node {target} came to node {}", self.node),
+                format!("a message for node {target} reached node {}", self.node),
             )
             .hint("two nodes advertise the same address; give each its own"))
         }
@@ -269,7 +269,7 @@ async fn read(env: &Env, data_dir: &str, path: &str) -> Result<StoredIdentity, F
     };
     let damaged = |how: String| {
         Fault::new(ErrorCode::Corrupted, format!("{path} is damaged: {how}"))
-            .hint("replace this node by a new one with an empty data directory and a new id")
+            .hint("replace this node with a new one that has an empty data directory and a new id")
     };
     let file: IdentityFile =
         serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
@@ -277,11 +277,11 @@ async fn read(env: &Env, data_dir: &str, path: &str) -> Result<StoredIdentity, F
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "{path} is of version {}, and this program knows only version {VERSION}",
+                "{path} has version {}, and this release reads only version {VERSION}",
                 file.version
             ),
         )
-        .hint("start this node with the newer program that wrote it"));
+        .hint("start this node with the newer release that wrote it"));
     }
     let cluster = file
         .cluster

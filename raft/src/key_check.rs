@@ -41,7 +41,7 @@ impl KeyCheck {
     /// with.
     pub(crate) fn changed(&self, data_dir: &str, cluster: ClusterId) -> Fault {
         let text = format!(
-            "data directory {data_dir} belongs to cluster {cluster}, and {} is not that cluster's",
+            "data directory {data_dir} belongs to cluster {cluster}, and {} does not match that cluster's key",
             self.named()
         );
         wrong_key(text)
@@ -50,7 +50,7 @@ impl KeyCheck {
     /// Builds the error for a node that lacks the key of the cluster that it should join.
     pub(crate) fn refused(&self, node: NodeId, cluster: ClusterId, from: u64) -> Fault {
         let text = format!(
-            "node {node} cannot join cluster {cluster}: {} is not the one of its node {from}",
+            "node {node} cannot join cluster {cluster}: {} does not match the key of node {from}",
             self.named()
         );
         wrong_key(text)
@@ -59,7 +59,7 @@ impl KeyCheck {
     /// Builds the error for a request from a node with another key.
     pub(crate) fn stranger(&self, node: NodeId, from: u64) -> Fault {
         let text = format!(
-            "node {from} has another cluster key than node {node}, which read it from {}",
+            "the cluster key of node {from} differs from that of node {node}, which was read from {}",
             self.named()
         );
         wrong_key(text)

@@ -164,7 +164,7 @@ impl Watcher {
                 ErrorCode::Corrupted,
                 format!("raft storage of node {}: {error}", self.node),
             )
-            .hint("replace this node by a new one with an empty data directory and a new id"),
+            .hint("replace this node with a new one that has an empty data directory and a new id"),
             (None, Err(openraft::errors::Fatal::Panicked)) => Fault::new(
                 ErrorCode::Internal,
                 format!("raft on node {} has failed", self.node),

@@ -252,7 +252,7 @@ impl Engine {
         } else {
             Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("entry {index} of {} is another one", self.path),
+                format!("entry {index} of {} has the wrong index", self.path),
             )
             .into())
         }
@@ -313,10 +313,10 @@ pub(crate) fn storage_fault(path: &str, error: &io::Error) -> Fault {
         }
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
             Fault::new(ErrorCode::Corrupted, text).hint(
-                "nothing of it was served; replace this node by a new one with an empty data directory and a new id",
+                "the damaged data was never used; replace this node with a new one that has an empty data directory and a new id",
             )
         }
         _ => Fault::new(ErrorCode::Unavailable, text)
-            .hint("see to this node's disk and start it again"),
+            .hint("check this node's disk, then restart the node"),
     }
 }

@@ -80,7 +80,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "a raft snapshot says {} and was announced as {meta}",
+                    "a raft snapshot's header is {}, but it was announced as {meta}",
                     header.meta()
                 ),
             ));

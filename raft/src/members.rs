@@ -152,9 +152,9 @@ impl Core {
                 Ok(done) => done,
                 Err(_) => Err(Fault::new(
                     ErrorCode::DeadlineExceeded,
-                    format!("the members were not changed within {timeout:?}"),
+                    format!("the membership change did not finish within {timeout:?}"),
                 )
-                .hint("see that the new node runs and can be reached, then repeat the command")),
+                .hint("check that the new node is running and reachable, then repeat the command")),
             }
         });
         match task.await {
@@ -295,7 +295,7 @@ impl Core {
                 ErrorCode::AlreadyExists,
                 format!("{address} is the address of node {}", member.node),
             )
-            .hint("give every coordinator an address of its own"));
+            .hint("give every coordinator its own address"));
         }
         if members.get(&node).is_some_and(|member| member.is_voter) {
             return Ok(());
@@ -333,7 +333,7 @@ impl Core {
             match asked.await {
                 Ok(_) => return Ok(()),
                 Err(error) => {
-                    tracing::debug!(node, fault = %error.into_fault(), "it does not vote yet");
+                    tracing::debug!(node, fault = %error.into_fault(), "the new node is not a voter yet");
                 }
             }
             tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
@@ -367,15 +367,15 @@ impl Core {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => self.no_leader(),
             RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => Fault::new(
                 ErrorCode::Unknown,
-                "the leader changed while it changed the members",
+                "the leader changed during the membership change",
             )
-            .hint("repeat the command; what was done already is not done again"),
+            .hint("repeat the command; it skips the steps that are already done"),
             RaftError::APIError(ClientWriteError::ChangeMembershipError(
                 ChangeMembershipError::InProgress(_)
                 | ChangeMembershipError::UncommittedLeaderLog(_),
             )) => Fault::new(
                 ErrorCode::Unavailable,
-                "another change of the members is under way",
+                "another membership change is in progress",
             )
             .hint("repeat the command in a moment"),
             RaftError::APIError(ClientWriteError::ChangeMembershipError(
@@ -387,7 +387,7 @@ impl Core {
             .hint("add another one first, or stop the node"),
             RaftError::APIError(other) => Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("the members cannot be changed so: {other}"),
+                format!("the membership change is not possible: {other}"),
             ),
         }
     }
@@ -414,9 +414,9 @@ impl Core {
             Ok(Err(_)) => Err(self.stopped()),
             Err(_) => Err(Fault::new(
                 ErrorCode::Unavailable,
-                format!("node {to} has not taken leadership over"),
+                format!("node {to} has not taken over as leader"),
             )
-            .hint("see that it runs and has caught up, then repeat the command")),
+            .hint("check that it is running and has caught up, then repeat the command")),
         }
     }
 }
@@ -434,10 +434,10 @@ fn no_majority_without(node: u64, mut silent: Vec<Member>) -> Fault {
     Fault::new(
         ErrorCode::FailedPrecondition,
         format!(
-            "node {node} is not removed: {names} {verb} not vote at present, and no majority would be left"
+            "cannot remove node {node}: {names} currently {verb} not vote, so no majority would remain"
         ),
     )
     .hint(
-        "start what does not run and let it catch up, or remove that first; with --force the cluster stands still until enough coordinators are back",
+        "start the stopped coordinators and let them catch up, or remove them first; with --force the cluster halts until enough coordinators are back",
     )
 }

@@ -95,7 +95,7 @@ impl Core {
                     Ok(_) => {}
                     Err(error) => {
                         let fault = error.into_fault();
-                        tracing::debug!(node = %core.config.node, %fault, "a leader is not confirmed");
+                        tracing::debug!(node = %core.config.node, %fault, "cannot confirm the leader");
                     }
                 }
                 core.leader.is_asking.store(false, Ordering::Release);
@@ -104,7 +104,7 @@ impl Core {
         Fault::new(
             ErrorCode::Unavailable,
             format!(
-                "node {} has yet to see that node {from} leads by the word of the others",
+                "node {} has not yet confirmed with the other nodes that node {from} is the leader",
                 self.config.node
             ),
         )

@@ -148,11 +148,11 @@ impl<S: StateMachine> Node<S> {
             let fault = Fault::new(
                 ErrorCode::ResourceExhausted,
                 format!(
-                    "a command of {} bytes is larger than the {MAX_COMMAND_SIZE} that are replicated",
+                    "a command of {} bytes exceeds the replication limit of {MAX_COMMAND_SIZE}",
                     large.len()
                 ),
             )
-            .hint("send it in smaller pieces");
+            .hint("split it into smaller commands");
             return encoded.iter().map(|_| Err(fault.clone())).collect();
         }
         let outcomes = self.core.propose(encoded).await;
@@ -186,11 +186,13 @@ impl<S: StateMachine> Node<S> {
             Err(_) => Err(Fault::new(
                 ErrorCode::DeadlineExceeded,
                 format!(
-                    "node {} did not learn within {timeout:?} that its state is current",
+                    "node {} could not confirm within {timeout:?} that its state is current",
                     self.core.config.node
                 ),
             )
-            .hint("see that a majority of the coordinators runs and can reach each other")),
+            .hint(
+                "check that a majority of the coordinators are running and can reach each other",
+            )),
         }
     }
 

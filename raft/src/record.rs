@@ -37,7 +37,7 @@ pub(crate) fn decode<T: DeserializeOwned>(
         )
     };
     let Some((header, body)) = record.split_at_checked(HEADER_LENGTH) else {
-        return Err(damaged("it is cut short"));
+        return Err(damaged("it is truncated"));
     };
     if checksum(key, header[0], body) != header[1..] {
         return Err(damaged("its checksum does not match"));
@@ -46,7 +46,7 @@ pub(crate) fn decode<T: DeserializeOwned>(
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "{} is of version {}, and this program knows only version {RECORD_VERSION}",
+                "{} has version {}, and this release reads only version {RECORD_VERSION}",
                 what(),
                 header[0]
             ),

@@ -202,9 +202,9 @@ impl RaftService {
         }
         Err(Fault::new(
             ErrorCode::FailedPrecondition,
-            format!("node {} has yet to catch up with its cluster", self.core.config.node),
+            format!("node {} has not caught up with its cluster yet", self.core.config.node),
         )
-        .hint("it votes when a leader has sent it what it lacks; if it lost its disk, replace it by a new node with a new id"))
+        .hint("it votes once a leader has sent it the missing entries; if it lost its disk, replace it with a new node that has a new id"))
     }
 
     async fn take_over(&self, message: v1::RaftMessage) -> Result<v1::RaftMessage, Fault> {
@@ -276,7 +276,7 @@ impl RaftService {
             .follow(&announcement.vote, None, NodeId(first.from), &first.address)
             .await?;
         if announcement.length > MAX_SNAPSHOT_SIZE {
-            return Err(spoiled(first.from, "is announced as too large"));
+            return Err(spoiled(first.from, "exceeds the size limit"));
         }
         let _receiving = self.core.receiving.try_lock().map_err(|_| {
             Fault::new(
@@ -297,7 +297,7 @@ impl RaftService {
             last = chunk.last;
             let rest = announcement.length.saturating_sub(incoming.length());
             if chunk.data.len() as u64 > rest.min(SNAPSHOT_CHUNK_SIZE as u64) {
-                return Err(spoiled(first.from, "holds more than was announced"));
+                return Err(spoiled(first.from, "is larger than announced"));
             }
             incoming.write(chunk.data).await.map_err(storage)?;
         }
@@ -338,7 +338,7 @@ async fn next_chunk(
         Ok(Ok(Some(chunk))) => Ok(chunk),
         Ok(Ok(None)) => Err(cut_off("the stream ended".to_owned())),
         Ok(Err(status)) => Err(cut_off(status.message().to_owned())),
-        Err(_) => Err(cut_off(format!("nothing came for {timeout:?}"))),
+        Err(_) => Err(cut_off(format!("no data arrived for {timeout:?}"))),
     }
 }
 

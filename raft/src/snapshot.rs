@@ -363,7 +363,7 @@ fn decode(path: &str, mut bytes: Vec<u8>) -> io::Result<(SnapshotHeader, Vec<u8>
     let damaged = || {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{path} is not a raft snapshot of a version this program knows"),
+            format!("{path} is not a raft snapshot that this release can read"),
         )
     };
     let rest = bytes.strip_prefix(MAGIC).ok_or_else(damaged)?;

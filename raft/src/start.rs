@@ -182,7 +182,7 @@ fn start_fault(config: &RaftConfig, fatal: &openraft::errors::Fatal<TypeConfig>)
             config.node, config.data_dir
         ),
     )
-    .hint("replace this node by a new one with an empty data directory and a new id")
+    .hint("replace this node with a new one that has an empty data directory and a new id")
 }
 
 /// Transfers leadership, stops Raft, makes the queued writes durable and closes the files.
@@ -202,7 +202,7 @@ async fn close(core: &Core) {
         }
     }
     if let Err(error) = core.raft.shutdown().await {
-        tracing::warn!(node = %core.config.node, %error, "raft ended badly");
+        tracing::warn!(node = %core.config.node, %error, "raft stopped with an error");
     }
     core.stop.send_replace(true);
     core.writer.close().await;

@@ -95,9 +95,9 @@ pub(crate) fn decode<T: DeserializeOwned>(version: u32, payload: &[u8]) -> Resul
     if version != WIRE_VERSION {
         return Err(Fault::new(
             ErrorCode::Unsupported,
-            format!("a raft message is of version {version}, and this node speaks only version {WIRE_VERSION}"),
+            format!("a raft message has version {version}, and this node supports only version {WIRE_VERSION}"),
         )
-        .hint("let all coordinators run releases that are at most one apart"));
+        .hint("keep all coordinators at most one release apart"));
     }
     postcard::from_bytes(payload).map_err(|error| {
         Fault::new(

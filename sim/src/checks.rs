@@ -25,9 +25,9 @@ pub(crate) struct CoordinatorSample {
 const ONE_LEADER: &str = "there is at most one leader in a term";
 const APPLIED_GROWS: &str = "what a node has applied never goes back while it runs";
 const SAME_STATE: &str = "the same applied index means the same history on every node";
-const TERMINAL_ABSORBS: &str = "only legal job transitions happen, and terminal states absorb";
+const TERMINAL_ABSORBS: &str = "only legal job transitions happen, and terminal states are final";
 const EPOCHS_GROW: &str = "a task has at most one current lease, and its epochs strictly increase";
-const RUNS_ONCE: &str = "a run of a schedule is at most one job, and a run never comes due again";
+const RUNS_ONCE: &str = "each scheduled run creates at most one job, and comes due only once";
 const PROGRESS_GROWS: &str = "checkpoints chain, and progress never goes back";
 
 /// Keeps earlier samples, and detects invariant violations.

@@ -14,14 +14,17 @@ const MARKS: [(&str, &str); 10] = [
         "zombie fenced",
         "the leader no longer knows this lease, dropping its task",
     ),
-    ("lease taken away", "fell silent, its leases end"),
+    (
+        "lease taken away",
+        "stopped responding, revoking its leases",
+    ),
     ("lease given back", "giving the lease back"),
     ("snapshot installed", "snapshot installed"),
-    ("took office", "taking office as the leader"),
+    ("leader term started", "leader term started"),
     ("effect tried again", "effect failed, trying again"),
     ("orphans swept", " swept "),
-    ("hold lost", "a hold was given up"),
-    ("chains expired", "an expired chain is removed"),
+    ("hold lost", "a hold was lost"),
+    ("chains expired", "removed an expired chain"),
 ];
 
 thread_local! {
@@ -53,7 +56,7 @@ mod tests {
     fn marks_are_counted_and_empty_sweeps_are_not() {
         look_at(" swept job=1 objects=0 bytes=0");
         look_at(" swept job=1 objects=3 bytes=30");
-        look_at(" worker w fell silent, its leases end");
+        look_at(" worker w stopped responding, revoking its leases");
         assert_eq!(seen()["orphans swept"], 1);
         assert_eq!(seen()["lease taken away"], 1);
         assert_eq!(seen()["hold lost"], 0);

@@ -271,7 +271,7 @@ impl Execution<'_> {
             }
             _ => Err(SqlError::new(
                 state::INTERNAL_ERROR,
-                "this statement is performed by nobody",
+                "this statement has no implementation",
             )),
         }
     }

@@ -35,8 +35,7 @@ const FLAGS: [(&str, &str); 2] = [
 ];
 
 /// Rewrites a hint for SQL users. Commands without an equivalent are unchanged. A command is either
-/// in backticks or at the end of the hint. Some ledger hints use the second form, and their text
-/// can never change.
+/// in backticks or at the end of the hint. Some ledger hints use the second form.
 pub(crate) fn in_statements(hint: &str) -> String {
     let parts = hint.split('`').enumerate();
     parts
@@ -103,8 +102,8 @@ mod tests {
                 "release it first: DROP HOLD 7",
             ),
             (
-                "drop it all the same with `holdfast hold drop 7 --force`",
-                "drop it all the same with DROP HOLD 7 FORCE",
+                "to drop it anyway, run `holdfast hold drop 7 --force`",
+                "to drop it anyway, run DROP HOLD 7 FORCE",
             ),
             (
                 "list the jobs with: holdfast job list",

@@ -203,7 +203,7 @@ async fn accept(
         let connection = match accepted {
             Ok(connection) => connection,
             Err(error) => {
-                tracing::warn!(%error, "a connection for SQL could not be accepted");
+                tracing::warn!(%error, "cannot accept an SQL connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -236,7 +236,7 @@ async fn serve(connection: Connection, shared: Arc<ServerContext>) {
     let Ok(Some(started)) = started else {
         return;
     };
-    tracing::debug!(%peer, user = ?started.session.user, "an SQL session begins");
+    tracing::debug!(%peer, user = ?started.session.user, "SQL session started");
     // The span identifies the requester in log lines about changes.
     let span = tracing::info_span!("sql", by = %peer, user = ?started.session.user);
     let has_certificate = matches!(wire.client(), holdfast_env::Identity::User(_));
@@ -252,5 +252,5 @@ async fn serve(connection: Connection, shared: Arc<ServerContext>) {
         () = distrusted, if has_certificate => {}
         _ = session.run().instrument(span) => {}
     }
-    tracing::debug!(%peer, "an SQL session has ended");
+    tracing::debug!(%peer, "SQL session ended");
 }

@@ -83,7 +83,7 @@ fn time_zone(name: &str) -> Result<TimeZone, SqlError> {
             state::INVALID_PARAMETER_VALUE,
             format!("time zone \"{}\" is not recognized", name.escape_debug()),
         )
-        .hint("write a name such as 'Europe/Berlin'; the coordinator's machine has the list, mostly in the package tzdata")
+        .hint("write a name such as 'Europe/Berlin'; the names come from the coordinator's machine, usually from its tzdata package")
     })
 }
 

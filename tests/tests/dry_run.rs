@@ -98,7 +98,7 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
         let output = run(&[&line[..], &["--dry-run"]].concat());
         ok(&output);
         assert!(
-            output.stdout.contains("nothing stands in the way"),
+            output.stdout.contains("no blockers found"),
             "{}",
             output.stdout
         );

@@ -154,7 +154,7 @@ async fn a_coordinator_with_a_damaged_log_stays_down_and_is_replaced() {
         let said = said.lines().rev().take(3).collect::<Vec<_>>().join("\n");
         assert!(said.contains("raft.redb"), "{what}: {said}");
         assert!(
-            said.contains("replace this node by a new one"),
+            said.contains("replace this node with a new one"),
             "{what}: {said}"
         );
     }

@@ -120,7 +120,7 @@ fn an_incremental_needs_a_chain_and_finds_the_one_that_there_is() {
     );
     let reported = shell.succeeds(&incremental).stderr;
     assert!(
-        reported.contains("this one continues the chain"),
+        reported.contains("this backup continues the chain"),
         "{reported}"
     );
 }
@@ -218,7 +218,7 @@ fn several_databases_are_named_with_the_command_for_each() {
     let shell = Shell::new();
     let address = server.dsn("shop");
     let output = shell.succeeds(&format!("holdfast backup --source {address} INTO ./all"));
-    let reported = "3 databases: bank, postgres, shop; only one: --database shop";
+    let reported = "3 databases: bank, postgres, shop; to back up only one: --database shop";
     assert!(output.stderr.contains(reported), "{}", output.stderr);
 
     let other = server_with(&[]);
@@ -367,7 +367,7 @@ fn a_server_that_goes_away_is_waited_for_as_long_as_one_likes() {
     server.kill();
     wait_for_output(&ended, "waiting: member server since 20");
     press_ctrl_c(&ended);
-    wait_for_output(&ended, "waiting for the server to let go");
+    wait_for_output(&ended, "waiting for the server to release");
     press_ctrl_c(&ended);
     assert_eq!(ended.wait(PATIENCE), 130, "{}", ended.log_tail());
 

@@ -147,7 +147,7 @@ async fn the_log_has_a_line_for_each_event_and_none_for_an_idle_cluster() {
     .await;
     assert_eq!(count(&format!("job {job} submitted")), 1);
     // A new leader may log it once more.
-    assert!(count(&end) <= count("taking office as the leader"));
+    assert!(count(&end) <= count("leader term started"));
     let all = lines(&cluster);
     let change = all.iter().find(|line| line.contains("max_jobs set to 900"));
     let change = change.expect("the change is told");

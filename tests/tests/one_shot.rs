@@ -150,7 +150,7 @@ fn the_same_command_goes_on_where_a_killed_one_stopped() {
     let output = run(&line);
     ok(&output);
     assert!(
-        output.stderr.contains("going on with job"),
+        output.stderr.contains("resuming the unfinished job"),
         "{}",
         output.stderr
     );
@@ -201,7 +201,7 @@ fn a_full_disk_is_waited_for_and_a_second_command_is_told_by_whom() {
     );
     let second = run(&line);
     assert_eq!(second.code, 4, "{}", second.stderr);
-    let who = format!("process {} is at work on this very job", process.pid());
+    let who = format!("process {} is already running this job", process.pid());
     assert!(second.stderr.contains(&who), "{}", second.stderr);
     disk.free();
     assert_eq!(

@@ -179,7 +179,7 @@ async fn a_coordinator_with_another_key_file_is_refused_and_ends() {
     first.restart();
     assert_eq!(first.wait(ENDS), 4, "{}", first.log_tail());
     assert!(
-        first.log().contains("is not that cluster's"),
+        first.log().contains("does not match that cluster's key"),
         "{}",
         first.log_tail()
     );

@@ -313,7 +313,7 @@ async fn tables_holds_and_bad_input() {
         .submit_backup(wrong)
         .await
         .expect_err("a log has no past");
-    assert!(fault.message.contains("as of the past"), "{fault}");
+    assert!(fault.message.contains("as of a past time"), "{fault}");
     let hint = fault.hint.as_deref().unwrap_or_default();
     assert!(hint.contains("AS OF"), "{hint}");
     let fault = client
@@ -370,7 +370,7 @@ async fn tables_holds_and_bad_input() {
     };
     let job = start_backup(&cluster, alone).await;
     cluster.succeeded(job).await;
-    eventually("nothing is held", || async {
+    eventually("no holds", || async {
         left_behind(&server, "app").is_empty().then_some(())
     })
     .await;

@@ -109,7 +109,7 @@ fn servers_are_found_by_variables_services_sockets_and_lists() {
     let list = format!("postgres://backup@{servers}/shop?target_session_attrs=primary");
     let (succeeded, said) = scene.backup(&list, "by-list", &[]);
     assert!(succeeded, "{said}");
-    let taken = format!("127.0.0.1:{port} is taken: 127.0.0.1:{nobody} cannot be reached");
+    let taken = format!("using 127.0.0.1:{port}: 127.0.0.1:{nobody} cannot be reached");
     assert!(said.contains(&taken), "{said}");
 
     let target = Server::start(Options::default());
@@ -165,7 +165,10 @@ async fn workers_need_nothing_of_the_machine_where_a_source_was_added() {
 
         scene.write_password("another one", 0o600);
         let said = run(&[&["source", "update"][..], &member].concat());
-        assert!(said.contains("the cluster keeps the password"), "{said}");
+        assert!(
+            said.contains("the cluster keeps the stored password"),
+            "{said}"
+        );
         run(&["source", "check", "shop"]);
     });
 }

@@ -242,7 +242,7 @@ async fn data_of_each_locality_stays_in_its_bucket_and_comes_back() {
     assert!(fault.contains("localities"), "{fault}");
 
     // Wait until the killed worker's objects have been swept.
-    let shown = eventually("everything lies where it belongs", || async {
+    let shown = eventually("every object is in the right store", || async {
         let arguments = [
             "backups",
             "residency",
@@ -362,7 +362,7 @@ async fn a_connection_check_tells_workers_that_look_at_different_places() {
     let checked = run(&arguments);
     assert_eq!(checked.code, 4, "{}", checked.stdout);
     assert!(
-        checked.stdout.contains("it looks at another place"),
+        checked.stdout.contains("points to different storage"),
         "{}",
         checked.stdout
     );

@@ -273,7 +273,9 @@ async fn jobs_go_on_while_every_process_is_replaced() {
             "it is told that the workers are of another release",
             || async {
                 let health = world.cluster.command(&["health"]).stdout;
-                health.contains("several releases run").then_some(())
+                health
+                    .contains("processes run different releases")
+                    .then_some(())
             },
         )
         .await;

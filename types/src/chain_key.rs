@@ -29,7 +29,7 @@ impl FromStr for KeyId {
 
     fn from_str(text: &str) -> Result<Self, Fault> {
         let malformed = || {
-            let message = format!("\"{}\" is not the id of a key", text.escape_debug());
+            let message = format!("\"{}\" is not a key id", text.escape_debug());
             Fault::new(ErrorCode::InvalidArgument, message)
         };
         if text.len() != 32 || !text.is_ascii() {

@@ -170,7 +170,7 @@ impl Exclusions {
                         ErrorCode::InvalidArgument,
                         format!("{text} has too many parts for a pattern of {what}"),
                     )
-                    .hint("a name with a dot goes in double quotes"));
+                    .hint("put a name that contains a dot in double quotes"));
                 }
                 patterns.push(pattern);
             }

@@ -94,7 +94,7 @@ fn minutes_or_months(text: &str, number: u64) -> Fault {
     let days = number.saturating_mul(365).div_ceil(12);
     Fault::new(
         ErrorCode::InvalidArgument,
-        format!("\"{text}\" may be minutes or months"),
+        format!("\"{text}\" is ambiguous: it could mean minutes or months"),
     )
     .hint(format!(
         "write {number}min for minutes, or {days}d for months"

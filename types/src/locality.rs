@@ -42,7 +42,7 @@ pub struct Locality(Vec<Tier>);
 
 /// The error for an invalid locality.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("cannot read locality tier \"{tier}\": write key=value, with every key once")]
+#[error("invalid locality tier \"{tier}\": write key=value, and use each key only once")]
 pub struct LocalityError {
     tier: String,
 }

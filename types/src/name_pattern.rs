@@ -80,7 +80,10 @@ impl FromStr for NamePattern {
     fn from_str(text: &str) -> Result<Self, Fault> {
         let wrong = |why: &str, hint: &str| {
             let shown = text.chars().take(100).collect::<String>();
-            let what = format!("\"{}\" is no pattern of names: {why}", shown.escape_debug());
+            let what = format!(
+                "\"{}\" is not a valid name pattern: {why}",
+                shown.escape_debug()
+            );
             Err(Fault::new(ErrorCode::InvalidArgument, what).hint(hint))
         };
         if text.len() > Self::MAX_PATTERN_BYTES || text.chars().any(char::is_control) {
@@ -108,7 +111,7 @@ impl FromStr for NamePattern {
                 ('?', false) => Symbol::One,
                 ('|' | '+' | '(' | ')' | '[' | ']' | '{' | '}' | '^' | '\\', false) => {
                     return wrong(
-                        "regular expressions are not read",
+                        "regular expressions are not supported",
                         "use * and ?, give the option more than once, or put the name in double quotes",
                     );
                 }
@@ -132,8 +135,8 @@ impl FromStr for NamePattern {
         }
         if parts.iter().any(Vec::is_empty) || parts.len() > Self::MAX_PATTERN_PARTS {
             return wrong(
-                "it has an empty part, or more than three",
-                "write name, schema.name or database.schema.name; a name with a dot goes in double quotes",
+                "it has an empty part, or more than three parts",
+                "write name, schema.name or database.schema.name; put a name that contains a dot in double quotes",
             );
         }
         Ok(Self { parts })

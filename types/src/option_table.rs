@@ -320,7 +320,7 @@ fn duration(text: &str) -> Result<Option<Millis>, Fault> {
         Some(micros) => Ok(Some(Millis(micros / 1000))),
         None if text.is_empty() => Ok(None),
         None => {
-            let message = format!("\"{}\" is not a length of time", text.escape_debug());
+            let message = format!("\"{}\" is not a duration", text.escape_debug());
             Err(invalid(message).hint("write it as 90min, 2h or 3 days"))
         }
     }

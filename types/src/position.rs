@@ -176,9 +176,9 @@ impl AsOf {
             Position::Hlc(at) => Ok(at),
             Position::Lsn(lsn) => Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("{lsn} is a place in the log of a PostgreSQL server, and no time"),
+                format!("{lsn} is a PostgreSQL LSN, not a time"),
             )
-            .hint("only restores of such a server go back to one; write a time instead")),
+            .hint("only a restore of a PostgreSQL server accepts an LSN; write a time instead")),
         }
     }
 }
@@ -211,11 +211,14 @@ impl FromStr for AsOf {
         let error = || {
             Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("\"{}\" is not a time to go back to", text.escape_debug()),
+                format!(
+                    "\"{}\" is not a valid time or position",
+                    text.escape_debug()
+                ),
             )
             .hint(
-                "write 2026-11-23T19:08:00.5Z, or -10s, or an exact position such as 1763924880500000.0000000000, \
-                 or a place in a PostgreSQL server's log such as 16/B374D848",
+                "write 2026-11-23T19:08:00.5Z, or -10s, or an exact position such as \
+                 1763924880500000.0000000000, or a PostgreSQL LSN such as 16/B374D848",
             )
         };
         if let Ok(lsn) = text.parse::<Lsn>() {

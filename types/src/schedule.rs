@@ -107,7 +107,7 @@ macro_rules! words {
                     $($word => Ok(Self::$variant),)+
                     _ => Err(Fault::new(
                         ErrorCode::InvalidArgument,
-                        format!("\"{}\" is no value of {}", text.escape_debug(), $option),
+                        format!("\"{}\" is not a valid value for {}", text.escape_debug(), $option),
                     )
                     .hint(concat!("it takes ", $($word, " "),+))),
                 }

@@ -34,7 +34,7 @@ impl UserName {
             ErrorCode::InvalidArgument,
             format!("user \"{}\" is not a legal name", shown.escape_debug()),
         )
-        .hint("use 1 to 63 bytes without control characters, and without blanks at either end"))
+        .hint("use 1 to 63 bytes, with no control characters and no spaces at either end"))
     }
 
     /// The name as text.

@@ -72,11 +72,12 @@ impl FromStr for ScramVerifier {
         let malformed = |why: &str| {
             Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("the text is no SCRAM-SHA-256 verifier: {why}"),
+                format!("the text is not a SCRAM-SHA-256 verifier: {why}"),
             )
-            .hint("give the password itself, or what `\\password` of psql makes of it")
+            .hint("give the password itself, or the verifier that psql's `\\password` creates")
         };
-        let form = || malformed("it is SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>");
+        let form =
+            || malformed("expected SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>");
         if text.len() > MAX_TEXT {
             return Err(malformed("it is too long"));
         }
@@ -87,7 +88,7 @@ impl FromStr for ScramVerifier {
         let iterations: u32 = iterations.parse().map_err(|_| form())?;
         if !(Self::MIN_ITERATIONS..=Self::MAX_ITERATIONS).contains(&iterations) {
             return Err(malformed(&format!(
-                "{iterations} iterations are not between {} and {}",
+                "the iteration count {iterations} is not between {} and {}",
                 Self::MIN_ITERATIONS,
                 Self::MAX_ITERATIONS
             )));

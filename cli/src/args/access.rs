@@ -30,7 +30,7 @@ fn secret(text: &str) -> Result<Secret, Infallible> {
 
 #[derive(Debug, Args)]
 pub(crate) struct LoginArgs {
-    /// The user; that of --user or HOLDFAST_USER if left out
+    /// The user. Default: --user or HOLDFAST_USER
     #[arg(value_name = "USER")]
     pub(crate) name: Option<String>,
     /// A file whose first line is the password; `-` reads standard input. Asked for if left out
@@ -61,7 +61,7 @@ pub(crate) enum TokenCommand {
         #[arg(long, value_name = "AGE", value_parser = times::age, default_value = "90d")]
         expires: Millis,
     },
-    /// All tokens, or one, without secrets
+    /// List all tokens, or one, without secrets
     #[command(visible_alias = "show", alias = "ls")]
     List {
         /// The token's name
@@ -94,7 +94,7 @@ pub(crate) enum RoleCommand {
     Grant(RoleArgs),
     /// Take a role from a user; open sessions lose it too
     Revoke(RoleArgs),
-    /// The roles of all users, or of one
+    /// List the roles of all users, or of one
     #[command(visible_alias = "show", alias = "ls")]
     List {
         /// The user
@@ -116,9 +116,9 @@ pub(crate) struct AllowedStoreArgs {
 pub(crate) enum StoreCommand {
     /// Let users who are not admins name a store or a KMS key
     Allow(AllowedStoreArgs),
-    /// Take that back; running jobs and existing schedules go on
+    /// Remove an allowed store or KMS key; running jobs and existing schedules continue
     Disallow(AllowedStoreArgs),
-    /// All allowed stores
+    /// List all allowed stores
     #[command(visible_alias = "show", alias = "ls")]
     List,
 }
@@ -143,7 +143,7 @@ pub(crate) struct AuditArgs {
     /// Only entries since this time, or of this age (36h, 2026-11-24)
     #[arg(long, value_name = "TIME", value_parser = times::since)]
     pub(crate) since: Option<String>,
-    /// The most entries to show, newest first
+    /// The maximum number of entries to show, newest first
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) limit: u64,
 }

@@ -47,7 +47,7 @@ pub(crate) enum CertCommand {
         #[arg(long, value_name = "DIR", env = "HOLDFAST_CERTS_DIR")]
         certs_dir: String,
     },
-    /// Print the authority that the cluster key yields, for clients to verify the cluster with
+    /// Print the certificate authority derived from the cluster key, for clients to trust
     ShowCa {
         /// The cluster key
         #[arg(long, value_name = "FILE", env = "HOLDFAST_KEY_FILE")]

@@ -17,7 +17,7 @@ pub(crate) enum ClusterKeyCommand {
     Status,
     /// Step 1: add a new key to the key file
     Add {
-        /// Continue although a process has another file, or does not answer
+        /// Continue even if a process has a different key file, or does not answer
         #[arg(long)]
         force: bool,
     },
@@ -29,7 +29,7 @@ pub(crate) enum ClusterKeyCommand {
     },
     /// Step 3: remove the old key from the key file
     Drop {
-        /// If the old key may still be needed, lock its holders out and keep it only for opening
+        /// If the old key may still be needed, lock its holders out and keep it only for decrypting
         #[arg(long)]
         force: bool,
     },

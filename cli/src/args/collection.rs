@@ -46,7 +46,7 @@ impl CollectionArg {
     pub(crate) fn uri(&self) -> Result<String, Fault> {
         if is_server_address(&self.0) {
             return Err(invalid(
-                "the address of a server stands where the collection is expected",
+                "expected a collection, but found the address of a server",
             ));
         }
         if !self.is_path() {

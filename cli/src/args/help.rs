@@ -5,7 +5,7 @@ use clap::{Command, CommandFactory};
 use super::Cli;
 
 /// Headings of options.
-pub(super) const LEFT_OUT: &str = "What is left out";
+pub(super) const LEFT_OUT: &str = "Exclusions";
 pub(super) const NAMES: &str = "New names";
 pub(super) const ENCRYPTION: &str = "Encryption";
 pub(super) const HERE: &str = "Without a cluster";
@@ -39,7 +39,7 @@ const GROUPS: [(&str, &[&str]); 3] = [
         ],
     ),
     (
-        "Besides",
+        "Other",
         &[
             "demo",
             "mvcc",
@@ -71,8 +71,8 @@ Start with:
   holdfast restore /backups/shop --to postgres://postgres@localhost/shop_copy";
 
 pub(super) const EXIT_CODES: &str = "\
-Exit codes: 0 done; 1 the job or command failed; 2 bad usage; 3 not found; 4 not in the present state, or against the rules; \
-5 unreachable, or the outcome is unknown; 6 corrupted data; 7 storage full; 8 the job succeeded, but something is missing, or `health` found something; 9 not logged in, or not allowed; 130 interrupted while waiting (the job goes on).";
+Exit codes: 0 done; 1 the job or command failed; 2 bad usage; 3 not found; 4 not possible in the current state, or against the rules; \
+5 unreachable, or the outcome is unknown; 6 corrupted data; 7 storage full; 8 the job succeeded, but something is missing, or `health` found something; 9 not logged in, or not allowed; 130 interrupted while waiting (the job continues).";
 
 pub(super) const BACKUP: &str = "\
 Examples:
@@ -80,7 +80,7 @@ Examples:
     holdfast backup postgres://postgres@localhost/shop INTO /backups/shop
   All databases of the server:
     holdfast backup postgres://postgres@localhost INTO /backups/all
-  A registered source, by the cluster:
+  A registered source, with a cluster:
     holdfast backup shop INTO 's3://bucket/shop?AUTH=implicit'";
 
 pub(super) const RESTORE: &str = "\
@@ -125,7 +125,7 @@ Examples:
   holdfast start --config /etc/holdfast/holdfast.toml";
 
 pub(super) const HEALTH: &str = "\
-Exit codes: 0 if nothing needs a person, 8 if something does. With --nagios 0, 1 for warnings and 2 for what is critical.
+Exit codes: 0 if nothing needs attention, otherwise 8. With --nagios: 0 OK, 1 warning, 2 critical.
 
 Examples:
   holdfast health
@@ -142,7 +142,7 @@ Examples:
   holdfast schedule list";
 
 pub(super) const LOGIN: &str = "\
-Every command takes these options, which win over the profile:
+Every command takes these options, which override the profile:
   --key-file FILE    HOLDFAST_KEY_FILE    the cluster key: you are root
   --token-file FILE  HOLDFAST_TOKEN_FILE  a token; or HOLDFAST_TOKEN
   --user NAME        HOLDFAST_USER        with HOLDFAST_PASSWORD_FILE, or with

@@ -68,9 +68,9 @@ impl OneShotArgs {
             None => Ok(()),
             Some(_) => Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                "--state-dir goes with the address of a server: the source of a backup, or --to of a restore",
+                "--state-dir requires the address of a server, as the source of a backup or as --to of a restore",
             )
-            .hint("leave it out: a cluster keeps the state of its jobs by itself")),
+            .hint("leave it out: a cluster stores the state of its jobs itself")),
         }
     }
 }

@@ -101,7 +101,7 @@ pub(crate) struct StartArgs {
     /// Require authentication for everything, and never talk to another process without TLS
     #[arg(long, env = "HOLDFAST_SECURE", value_parser = BoolishValueParser::new())]
     pub(crate) secure: bool,
-    /// Own certificates: ca.crt, node.crt and node.key. They are read again when they change
+    /// Your own certificates: ca.crt, node.crt and node.key. They are read again when they change
     #[arg(long, value_name = "DIR", env = "HOLDFAST_CERTS_DIR")]
     pub(crate) certs_dir: Option<String>,
     /// The locality of this process: region=eu,zone=b
@@ -145,8 +145,8 @@ pub(crate) struct StartArgs {
     /// change statements, including URIs with secrets
     #[arg(long, requires = "sql_addr")]
     pub(crate) sql_allow_plaintext: bool,
-    /// Where the coordinator shows Prometheus, at /metrics, how the cluster is. Port 0 takes a free
-    /// one. Nowhere if left out
+    /// The coordinator's listen address for Prometheus metrics, at /metrics; port 0 picks a free
+    /// port. Disabled if omitted
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) metrics_addr: Option<String>,
     /// Also append this coordinator's audit entries to a file, as JSON lines; `-` is stderr
@@ -165,7 +165,7 @@ pub(crate) struct InitArgs {
     /// Require authentication from the start
     #[arg(long)]
     pub(crate) secure: bool,
-    /// Alone: make a new cluster key file at this path, and nothing else. With --members or
+    /// By itself: only create a new cluster key file at this path. With --members or
     /// --secure: the cluster key to authenticate with
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<String>,
@@ -373,7 +373,7 @@ pub(crate) enum MvccCommand {
         /// The cluster key. With it, the member serves only its holders, and only over TLS
         #[arg(long, value_name = "FILE")]
         key_file: Option<String>,
-        /// Own certificates: ca.crt, node.crt and node.key
+        /// Your own certificates: ca.crt, node.crt and node.key
         #[arg(long, value_name = "DIR", requires = "key_file")]
         certs_dir: Option<String>,
     },
@@ -530,7 +530,7 @@ pub(crate) enum BenchCommand {
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },
-    /// The cost of TLS for a backup, for checkpoints and for the submission of a job
+    /// Measure the cost of TLS for a backup, for checkpoints and for submitting a job
     Tls {
         /// Size of the data, in MiB
         #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u64).range(1..=1_048_576))]

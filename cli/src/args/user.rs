@@ -18,12 +18,12 @@ pub(crate) struct UserArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// Make a user; `holdfast role grant` gives it rights
+    /// Create a user; `holdfast role grant` gives it rights
     #[command(alias = "create")]
     Add(UserArgs),
-    /// Give a user another password, which ends the user's logins and sessions
+    /// Change a user's password, which ends the user's logins and sessions
     Password(UserArgs),
-    /// Forget a user, which ends the user's logins and sessions
+    /// Drop a user, which ends the user's logins and sessions
     #[command(aliases = ["rm", "remove", "delete"])]
     Drop {
         /// The user's name

@@ -119,7 +119,7 @@ impl RestoreOperands {
                 None if is_server_address(word) => put(&mut read.to, word, "the server"),
                 None if is_subdir(word) => put(&mut read.subdir, word, "the chain"),
                 None if is_collection(word) => put(&mut read.from, word, "the collection"),
-                None => put(&mut read.what, word, "the name of what is restored"),
+                None => put(&mut read.what, word, "the name to restore"),
             }
             .map_err(|fault| fault.hint(FORM))?;
         }

@@ -61,7 +61,7 @@ pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<
     let into = stores(
         std::mem::take(&mut arguments.into),
         into,
-        "say where the backup goes: INTO /backups/shop",
+        "name the collection: INTO /backups/shop",
     )?;
     let source = BackupSource::read(arguments.server.take(), source)?;
     print_resolved_time(context, "as of", arguments.as_of);
@@ -74,8 +74,8 @@ pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<
         }
         BackupSource::Server { address, is_whole } => {
             if let Some(option) = arguments.option_of_cluster() {
-                return Err(invalid(format!("{option} goes with a registered source"))
-                    .hint("leave it out: a server is backed up by this process"));
+                return Err(invalid(format!("{option} requires a registered source"))
+                    .hint("leave it out: with a server's address, this process runs the backup itself"));
             }
             let password = arguments.one_shot.password.as_ref();
             let server = read_server(context, &address, password).await?;
@@ -114,7 +114,7 @@ async fn run_by_cluster(
     arguments.one_shot.refuse_state()?;
     if arguments.start_chain {
         return Err(invalid(
-            "--start-chain goes with the address of a server, and a source is named",
+            "--start-chain requires the address of a server, not a registered source",
         )
         .hint("leave it out: every full backup of a source starts a chain"));
     }
@@ -171,8 +171,9 @@ async fn run_here(
     let is_kept = one_shot.end(context).await;
     if start_chain && !is_kept && matches!(done, Ok(Exit::Ok | Exit::Problems)) {
         context.output.note(
-            "no chain was started: the server keeps no log for logical decoding (wal_level, or what docs/POSTGRES.md says of snapshot mode), so that \
-             each backup of it must be a full one",
+            "no chain was started: the server does not support logical decoding (check \
+             wal_level, and see snapshot mode in docs/POSTGRES.md), so every backup of it must \
+             be a full backup",
         );
     }
     done
@@ -191,9 +192,10 @@ async fn report_earlier_chains(context: &Context, cluster: &LocalCluster) {
     for hold in status.holds.iter().filter(|hold| !hold.chain.is_empty()) {
         let name = format!("{PREFIX}{tag}_{}", hold.id);
         context.output.note(format!(
-            "replication slot {name}_… keeps the server's log for the chain {}, which was started before: --append continues it, and a full backup with \
-             --start-chain takes its place; to end it: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name LIKE '{name}_%'; \
-             DROP PUBLICATION {name};",
+            "replication slot {name}_… retains the server's WAL for the earlier chain {}: \
+             --append continues that chain, and a full backup with --start-chain replaces it; to \
+             end it: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE \
+             slot_name LIKE '{name}_%'; DROP PUBLICATION {name};",
             hold.chain
         ));
     }
@@ -302,7 +304,7 @@ async fn report_databases(context: &Context, opened: &OpenServer, arguments: &Ba
         // This is unlikely to be intended, and a script must not mistake it for a backup of the
         // whole server.
         return context.output.warning(&format!(
-            "only database {MAINTENANCE} is backed up, of {count}: {list}; all: leave the database out of the address"
+            "only database {MAINTENANCE} is backed up, of {count}: {list}; to back up all, leave the database out of the address"
         ));
     }
     let is_there = |name: &&str| databases.iter().any(|database| database == name);
@@ -311,7 +313,7 @@ async fn report_databases(context: &Context, opened: &OpenServer, arguments: &Ba
         .find(|name| *name != MAINTENANCE)
         .unwrap_or(MAINTENANCE);
     let option = typed_line::quoted(["--database", example]);
-    let note = format!("{count} databases: {list}; only one: {option}");
+    let note = format!("{count} databases: {list}; to back up only one: {option}");
     context.output.note(note);
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn run(context: &Context, arguments: BackupsArgs) -> Result<Exi
         }
         (Some(_), Some(_)) | (None, None) => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            "it is not clear what is asked of which collection",
+            "give either a collection, or a command followed by its collection",
         )
         .hint("write the command before the collection: holdfast backups show /backups/shop")),
     }
@@ -198,7 +198,7 @@ async fn expire(
     match follow(context, api.api(), job, WaitCondition::Ended).await? {
         Some(job) => Ok(report(context, job)),
         None => {
-            let note = "interrupted: the next expiry finishes what was begun";
+            let note = "interrupted: the next expiry completes the removal";
             context.output.note(note);
             Ok(Exit::Interrupted)
         }

@@ -248,7 +248,7 @@ fn path(directory: &str, name: &str) -> String {
 }
 
 fn exists(env: &Env, path: &str) -> Result<bool, Fault> {
-    (env.disk.exists(path)).map_err(|error| failed("look at", path, &error))
+    (env.disk.exists(path)).map_err(|error| failed("inspect", path, &error))
 }
 
 fn taken(path: &str) -> Fault {

@@ -57,7 +57,7 @@ pub(super) async fn init(context: &Context, arguments: InitArgs) -> Result<Exit,
                 collection,
                 backup_command,
             } = &view;
-            format!("the first backup makes {collection}, and nothing needs to be done before:\n  {backup_command}")
+            format!("no initialisation is needed: the first backup creates {collection}:\n  {backup_command}")
         });
         return Ok(Exit::Ok);
     }
@@ -93,7 +93,7 @@ async fn make_key(context: &Context, path: String) -> Result<Exit, Fault> {
             let unreadable = |error: std::io::Error| {
                 Fault::new(
                     ErrorCode::Unavailable,
-                    format!("cannot look at {file}: {error}"),
+                    format!("cannot inspect {file}: {error}"),
                 )
             };
             if env.disk.exists(&file).map_err(unreadable)? {
@@ -133,7 +133,7 @@ pub(super) async fn worker(context: &Context, command: WorkerCommand) -> Result<
             let view = RemovedView { removed: worker };
             context
                 .output
-                .result(&view, || format!("worker {} is off the list", view.removed));
+                .result(&view, || format!("worker {} is removed", view.removed));
             return Ok(Exit::Ok);
         }
     };

@@ -116,8 +116,10 @@ fn check_ready(
         _ => return Ok(()),
     };
     let hint = match (is_drop, file.has(KeyState::Old)) {
-        (true, true) => "--force locks the old key's holders out now, and keeps it for opening",
-        (true, false) => "the retired key admits nobody, so there is no hurry",
+        (true, true) => {
+            "--force locks out the holders of the old key now, and keeps that key only for decrypting"
+        }
+        (true, false) => "the retired key no longer grants access, so it is safe to wait",
         (false, _) => "`holdfast cluster-key status` shows each process; --force skips this check",
     };
     Err(Fault::new(ErrorCode::FailedPrecondition, step.advice(path)).hint(hint))
@@ -198,7 +200,9 @@ impl Step {
                 show-ca`), then run `holdfast cluster-key promote`"
                 .to_owned(),
             Self::Wait(needs) => {
-                format!("{needs}: secrets take seconds; a job must end, or be cancelled")
+                format!(
+                    "{needs}: secrets are resealed within seconds; a job must end or be cancelled"
+                )
             }
             Self::Drop => "run `holdfast cluster-key drop`".to_owned(),
             Self::None => "none; `holdfast cluster-key add` begins a change of the key".to_owned(),

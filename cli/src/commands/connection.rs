@@ -23,9 +23,9 @@ pub(super) async fn run(context: &Context, command: ConnectionCommand) -> Result
         ConnectionCommand::Drop { name } => {
             api.drop_connection(&name).await?;
             let view = DroppedView { dropped: name };
-            context.output.result(&view, || {
-                format!("connection {} is forgotten", view.dropped)
-            });
+            context
+                .output
+                .result(&view, || format!("connection {} is dropped", view.dropped));
         }
         ConnectionCommand::List => show(context, &api, "").await?,
         ConnectionCommand::Show { name } => {

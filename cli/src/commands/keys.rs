@@ -58,7 +58,7 @@ async fn ask(
     let changed = changed.map_err(|fault| api.with_way_out(context, fault))?;
     for left in changed.left {
         context.output.note(format!(
-            "an older key info object stays, in which a dropped key still stands, until the store lets it go: {left}"
+            "an older key file in the collection still contains a dropped key, and stays until the store allows its removal: {left}"
         ));
     }
     show(context, changed.keys.unwrap_or_default());

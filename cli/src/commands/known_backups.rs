@@ -66,7 +66,7 @@ pub(super) async fn find_collection(
             ErrorCode::NotFound,
             "the cluster knows no collection with backups of it",
         )
-        .hint("say where the backup is: FROM /backups/shop"));
+        .hint("name the collection: FROM /backups/shop"));
     };
     context
         .output
@@ -92,7 +92,7 @@ fn of_schedules(listed: v1::ListSchedulesResponse, target: &v1::Target) -> Vec<B
             let mut others: Vec<String> = schedule.locality_stores.into_values().collect();
             others.sort();
             others.insert(0, schedule.into);
-            let writer = format!("where schedule {} puts its backups", schedule.label);
+            let writer = format!("the collection of schedule {}", schedule.label);
             add(&mut known, others, writer);
         }
     }

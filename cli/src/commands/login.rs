@@ -81,7 +81,7 @@ pub(super) async fn login(context: &Context, arguments: LoginArgs) -> Result<Exi
         "HOLDFAST_KEY_FILE",
     ] {
         if std::env::var_os(name).is_some_and(|value| !value.is_empty()) {
-            (context.output).warning(&format!("{name} wins over this login: unset it"));
+            (context.output).warning(&format!("{name} overrides this login: unset it"));
         }
     }
     let Profile { user, expires, .. } = &profile;

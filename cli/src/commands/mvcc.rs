@@ -92,7 +92,7 @@ pub(super) async fn run(context: &Context, command: MvccCommand) -> Result<Exit,
                 _ => {}
             }
             client.create_table(&table, Bytes::new()).await?;
-            context.output.note(format!("table {table} is there"));
+            context.output.note(format!("table {table} exists"));
             Ok(Exit::Ok)
         }
         MvccCommand::Put {
@@ -235,7 +235,7 @@ async fn scan(
     while let Some((key, value)) = rows.next().await? {
         if shown == limit {
             context.output.note(format!(
-                "there is more: only {limit} rows are shown, see --limit"
+                "only the first {limit} rows are shown; see --limit"
             ));
             break;
         }

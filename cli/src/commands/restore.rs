@@ -61,7 +61,7 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
         false => stores(
             std::mem::take(&mut arguments.from),
             words.from,
-            "say where the backup is: FROM /backups/shop",
+            "name the collection: FROM /backups/shop",
         )?,
     };
     print_resolved_time(context, "as of", arguments.as_of);
@@ -138,7 +138,7 @@ fn server_of(
     word: Option<String>,
 ) -> Result<Option<RawAddress>, Fault> {
     const FORM: &str =
-        "write TO postgres://ROLE@HOST/DATABASE; a registered source is named by --into-source";
+        "write TO postgres://ROLE@HOST/DATABASE, or name a registered source with --into-source";
     let Some(word) = word else {
         return Ok(arguments.to.take());
     };
@@ -152,10 +152,10 @@ fn server_of(
     }
     match arguments.option_of_cluster() {
         None => Ok(Some(word.into())),
-        Some(option) => Err(
-            invalid(format!("{option} does not go with the address of a server"))
-                .hint("leave one of them out"),
-        ),
+        Some(option) => Err(invalid(format!(
+            "{option} cannot be used with the address of a server"
+        ))
+        .hint("leave one of them out")),
     }
 }
 
@@ -316,12 +316,12 @@ impl RestoreInvocation {
             (Some(only), None) => Ok(only),
             (None, _) => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("the backup in {from} holds nothing"),
+                format!("the backup in {from} is empty"),
             )),
             (Some(first), Some(_)) => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!(
-                    "the backup in {from} is one of several servers: {first}, {}",
+                    "the backup in {from} contains several servers: {first}, {}",
                     members.into_iter().collect::<Vec<_>>().join(", ")
                 ),
             )

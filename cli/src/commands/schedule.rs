@@ -33,7 +33,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             if made.existed {
                 let label = label.unwrap_or_default();
                 context.output.note(format!(
-                    "there is a schedule labelled \"{}\" already: nothing was made",
+                    "a schedule labelled \"{}\" already exists: nothing was created",
                     label.escape_debug()
                 ));
             }
@@ -123,16 +123,15 @@ fn create(
     let into = stores(
         std::mem::take(&mut arguments.into),
         into,
-        "say where the backups go: INTO s3://BUCKET/PATH",
+        "name the collection: INTO s3://BUCKET/PATH",
     )?;
     let invalid = |message: &str| Fault::new(ErrorCode::InvalidArgument, message);
     let source = match source {
         Some(address) if is_server_address(&address) => {
-            return Err(
-                invalid("the address of a server stands in the place of the source").hint(
-                    "register it first, `holdfast source add NAME ADDRESS`, and give its name",
-                ),
-            );
+            return Err(invalid(
+                "a schedule needs a registered source, not the address of a server",
+            )
+            .hint("register it first, `holdfast source add NAME ADDRESS`, and give its name"));
         }
         Some(name) => name,
         None => return Err(invalid("the source is missing").hint("name a registered source")),

@@ -19,7 +19,7 @@ pub(super) fn run(arguments: Vec<OsString>) -> Result<Exit, Fault> {
     let simulator = beside(&own).ok_or_else(|| {
         Fault::new(
             ErrorCode::NotFound,
-            format!("{NAME} does not stand beside {}", own.display()),
+            format!("{NAME} is not in the same directory as {}", own.display()),
         )
         .hint(format!("build it with `cargo build --release -p {NAME}`"))
     })?;

@@ -55,7 +55,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
             let view = DroppedView { dropped: name };
             context
                 .output
-                .result(&view, || format!("source {} is forgotten", view.dropped));
+                .result(&view, || format!("source {} is dropped", view.dropped));
         }
     }
     Ok(Exit::Ok)
@@ -120,7 +120,7 @@ async fn keep_passwords(
         if has_one && is_from_file(member) {
             member.server.password = None;
             context.output.note(format!(
-                "member {}: the cluster keeps the password that it has; give another one in PGPASSWORD",
+                "member {}: the cluster keeps the stored password; to change it, set PGPASSWORD",
                 member.name
             ));
         }
@@ -145,13 +145,13 @@ fn report_setting_origins(context: &Context, members: &[MemberAddress]) {
             && server.password.is_some()
         {
             context.output.note(format!(
-                "member {name}: the password is {origin}, and the cluster keeps it sealed"
+                "member {name}: the password is {origin}, and the cluster stores it encrypted"
             ));
         }
         let is_here = server.dsn().is_ok_and(|dsn| is_here(&dsn.host));
         if is_here && server.origin("host").is_some() {
             context.output.note(format!(
-                "member {name}: every worker looks for the server on its own machine; name the host if that is wrong"
+                "member {name}: each worker will connect to the server on its own machine; name the host if that is wrong"
             ));
         }
     }

@@ -66,7 +66,7 @@ pub(super) fn check(arguments: &StartArgs) -> Result<(), Fault> {
     } else if arguments.sql_addr.is_some() || arguments.metrics_addr.is_some() {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
-            "a worker does not listen for SQL, and shows no metrics: coordinators do",
+            "only coordinators serve SQL and metrics, and this process is only a worker",
         )
         .hint("give --sql-addr and --metrics-addr to a process with a coordinator"));
     } else if arguments.audit_log.is_some() {
@@ -225,7 +225,7 @@ fn no_key() -> Fault {
         ErrorCode::InvalidArgument,
         "this process needs the cluster key",
     )
-    .hint("give the file that the cluster's other processes have with --key-file; for a new cluster, make it with `holdfast init --key-file FILE`")
+    .hint("give --key-file the file that the cluster's other processes use; for a new cluster, create it with `holdfast init --key-file FILE`")
 }
 
 /// Registers the members of a single-node cluster as sources. A member that is already registered

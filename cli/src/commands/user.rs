@@ -27,7 +27,7 @@ pub(super) async fn run(context: &Context, command: UserCommand) -> Result<Exit,
             let view = DroppedView { dropped: name };
             context
                 .output
-                .result(&view, || format!("user {} is forgotten", view.dropped));
+                .result(&view, || format!("user {} is dropped", view.dropped));
         }
         UserCommand::List => show(context, &api, None).await?,
         UserCommand::Show { name } => show(context, &api, name).await?,

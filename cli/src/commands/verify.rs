@@ -16,7 +16,7 @@ pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<
     let collection = stores(
         std::mem::take(&mut arguments.from),
         read_collection(&arguments.words)?,
-        "say where the backup is: FROM /backups/shop",
+        "name the collection: FROM /backups/shop",
     )?;
     print_resolved_time(context, "the layer that ends at", arguments.layer_end);
     let encryption = keys::given(context, &arguments.keys, None, false).await?;

@@ -58,7 +58,7 @@ impl ChildNode {
                 let log = log.unwrap_or_default();
                 wrong(format!(
                     "{name} did not start: {}",
-                    log.lines().last().unwrap_or("it said nothing")
+                    log.lines().last().unwrap_or("it printed nothing")
                 ))
             })?;
         Ok((Self { child }, started.address.unwrap_or_default()))

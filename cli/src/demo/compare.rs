@@ -48,13 +48,13 @@ async fn compare_branch(
             (Some(expected), Some(found)) if expected == found => found,
             (expected, found) => {
                 let what = match (expected, found) {
-                    (Some((a, _)), Some((b, _))) if a == b => "has another content",
+                    (Some((a, _)), Some((b, _))) if a == b => "has different content",
                     (Some(_), None) => "is missing",
-                    (None, Some(_)) => "should not be there",
-                    _ => "has another key",
+                    (None, Some(_)) => "is unexpected",
+                    _ => "has a different key",
                 };
                 return Err(wrong(format!(
-                    "row {} of {restored}.{TABLE} on {} {what} than {original}.{TABLE} as of {}",
+                    "row {} of {restored}.{TABLE} on {} {what}, compared with {original}.{TABLE} as of {}",
                     rows + 1,
                     branch.name(),
                     AsOf::from(at)

@@ -102,7 +102,7 @@ pub(super) async fn tell(
     let rows = compare(&bank, DATABASE, RESTORED, Hlc::at(then)).await?;
     script.report.step(
         "compare",
-        format!("{rows} rows equal the source's own history at {then}, one by one; no money came or went"),
+        format!("{rows} rows equal the source's own history at {then}, one by one; the total balance is unchanged"),
     );
     Ok(())
 }
@@ -171,8 +171,8 @@ impl DemoScript<'_> {
             self.succeeded(job).await?;
         }
         Err(
-            wrong("every backup was over before it could be met in its middle")
-                .hint("give it more to do with --accounts"),
+            wrong("every backup finished before it could be interrupted")
+                .hint("use more data with --accounts"),
         )
     }
 
@@ -219,14 +219,17 @@ impl DemoScript<'_> {
         let later = self.api.get_job(met.id).await?;
         let moved = |job: &v1::Job| (job.bytes_read, job.bytes_written, job.done_weight);
         if moved(&later) != moved(&paused) {
-            return Err(wrong(format!("job {} moved while it was paused", met.id)));
+            return Err(wrong(format!(
+                "job {} made progress while it was paused",
+                met.id
+            )));
         }
         self.control(met.id, "resume").await?;
         let job = self.succeeded(met.id).await?;
         self.report.step(
             "pause",
             format!(
-                "job {}: paused at {:.0}%, stood still, resumed to its end; {} redone",
+                "job {}: paused at {:.0}%, then resumed and finished; {} redone",
                 job.id,
                 paused.fraction_completed * 100.0,
                 ByteCount(job.bytes_redone)
@@ -249,7 +252,7 @@ impl DemoScript<'_> {
         self.report.step(
             "kill worker",
             format!(
-                "job {}: {victim} killed at {:.0}%, the other one of its locality went on; {} redone",
+                "job {}: {victim} killed at {:.0}%, the other worker in its locality took over; {} redone",
                 job.id,
                 met.fraction_completed * 100.0,
                 ByteCount(job.bytes_redone)
@@ -270,13 +273,13 @@ impl DemoScript<'_> {
         let successor = self.api.cluster_status().await?.leader;
         if successor == leader {
             return Err(wrong(format!(
-                "coordinator {leader} leads though it was killed"
+                "coordinator {leader} is still the leader although it was killed"
             )));
         }
         self.report.step(
             "kill leader",
             format!(
-                "job {}: coordinator {leader} killed at {:.0}%, {successor} leads, work moved on after {gap:.1} s; {} redone",
+                "job {}: coordinator {leader} killed at {:.0}%, {successor} leads, work resumed after {gap:.1} s; {} redone",
                 job.id,
                 met.fraction_completed * 100.0,
                 ByteCount(job.bytes_redone)

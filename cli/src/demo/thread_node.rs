@@ -36,7 +36,7 @@ impl ThreadNode {
         let (ready, started) = oneshot::channel();
         #[expect(
             clippy::disallowed_methods,
-            reason = "the demo stands for several machines; a node of it is a thread as it would be a process"
+            reason = "the demo simulates several machines, with one thread in place of each process"
         )]
         let thread = std::thread::Builder::new()
             .name(name.to_owned())
@@ -48,7 +48,7 @@ impl ThreadNode {
         };
         let address = started
             .await
-            .unwrap_or_else(|_| Err(wrong(format!("{name} ended while it started"))))?;
+            .unwrap_or_else(|_| Err(wrong(format!("{name} ended during startup"))))?;
         Ok((node, address))
     }
 

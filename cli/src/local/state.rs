@@ -112,9 +112,9 @@ fn take(disk: &dyn Disk, directory: &str) -> Result<Arc<dyn BlockFile>, Fault> {
             let who = id.map_or_else(|| "another process".to_owned(), |id| format!("process {id}"));
             Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("{who} is at work on this very job; its state is in {directory}"),
+                format!("{who} is already running this job; its state is in {directory}"),
             )
-            .hint("wait for it; or end it, and the same command goes on where it stopped; or give another --state-dir for a job beside it")
+            .hint("wait for it; or stop it, and run the same command to resume the job; or give another --state-dir to run a separate job")
         }
         _ => Fault::new(
             ErrorCode::Unavailable,

@@ -59,7 +59,7 @@ impl SourceFactory for Sources {
             }
             SourceKind::Mvcc => Err(Fault::new(
                 ErrorCode::Unsupported,
-                format!("this build serves no source of kind {kind} by its log"),
+                format!("this build cannot read a change log from a source of kind {kind}"),
             )),
         }
     }

@@ -26,7 +26,7 @@ impl RequiredRole {
             Some("prefer-standby") => Self::PreferStandby,
             Some(_) => {
                 return Err(invalid(
-                    "target_session_attrs is one of any, read-write, read-only, primary, standby, prefer-standby",
+                    "target_session_attrs must be one of any, read-write, read-only, primary, standby, prefer-standby",
                 ));
             }
         })
@@ -55,8 +55,10 @@ impl ServerList {
         let mut servers = self.servers.into_iter();
         match (servers.next(), servers.next()) {
             (Some(server), None) => Ok(server),
-            _ => Err(invalid("a member is one server, and the address lists several")
-                .hint("name the one that is to be used; if another takes its place, update the source")),
+            _ => Err(
+                invalid("a member is one server, and the address lists several")
+                    .hint("name one server; after a failover, update the source"),
+            ),
         }
     }
 
@@ -93,7 +95,7 @@ impl ServerList {
             if target.is_met(is_standby) {
                 if !passed_over.is_empty() {
                     let passed_over = passed_over.join("; ");
-                    let warning = format!("{} is taken: {passed_over}", dsn.address());
+                    let warning = format!("using {}: {passed_over}", dsn.address());
                     server.warnings.push(warning);
                 }
                 return Ok(server);
@@ -111,12 +113,12 @@ impl ServerList {
         let Some(mut server) = primary else {
             return Err(Fault::new(
                 ErrorCode::Unavailable,
-                format!("no server of the list can be taken: {passed_over}"),
+                format!("none of the listed servers is usable: {passed_over}"),
             ));
         };
         server
             .warnings
-            .push(format!("a primary is taken: {passed_over}"));
+            .push(format!("using a primary: {passed_over}"));
         Ok(server)
     }
 }

@@ -96,7 +96,7 @@ fn read(text: &str, service: &str) -> Result<Option<Settings>, Fault> {
                     ErrorCode::InvalidArgument,
                     "this is not of the form keyword=value",
                 ))
-                .hint("write host=db.example, without blanks around the equals sign; LDAP is not asked")
+                .hint("write host=db.example, without spaces around the equals sign; LDAP lookups are not supported")
             })?;
         if name == "service" || name == "servicefile" {
             return Err(in_line(Fault::new(

@@ -155,7 +155,7 @@ pub(crate) fn security_text(status: &v1::SecurityStatusResponse) -> String {
         ("authentication", required(status.authentication_required)),
         ("users without roles", status.users_without_roles.join(", ")),
     ]);
-    let clients = table_or(&clients, "no client has come without credentials");
+    let clients = table_or(&clients, "no client has connected without credentials");
     let mut text = format!("{head}\n{coordinators}\n\n{clients}\n");
     if !status.refused_paths.is_empty() {
         let mut paths = Table::new(&["refused path", "used by", "coordinator", "needs"]);

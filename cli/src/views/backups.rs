@@ -47,7 +47,7 @@ impl ChainsView {
 
     /// Lists the individual backups, newest first.
     pub(crate) fn text_by_id(&self) -> String {
-        let mut table = Table::new(&["id", "end", "every instant since", "subdir"]);
+        let mut table = Table::new(&["id", "end", "restorable since", "subdir"]);
         let backups = self.0.chains.iter().flat_map(|chain| {
             let backups = chain.backups.iter();
             backups.map(move |backup| (backup, &chain.subdir))
@@ -106,7 +106,7 @@ impl ExpiryView {
         }
         let going = self.chains.iter().filter(|chain| chain.expires).count();
         let what = match (&self.job, self.dry_run) {
-            (Some(job), _) => format!("job {job} removes what expires"),
+            (Some(job), _) => format!("job {job} is removing the expired chains"),
             (None, true) => format!("{going} chain(s) would be removed"),
             (None, false) => "nothing to remove".to_owned(),
         };
@@ -226,13 +226,16 @@ impl ShownChainView {
             text.push_str(&format!("\nrestorable: {}\n", self.restorable.join(", ")));
         }
         for (member, places) in &self.restorable_log {
-            text.push_str(&format!("log of {member}: {}\n", places.join(", ")));
+            text.push_str(&format!(
+                "restorable LSNs of {member}: {}\n",
+                places.join(", ")
+            ));
         }
         for problem in &self.problems {
             text.push_str(&format!("problem: {problem}\n"));
         }
         if let more @ 1.. = self.problems_left_out {
-            text.push_str(&format!("problems besides: {more} more damaged objects\n"));
+            text.push_str(&format!("further problems: {more} more damaged objects\n"));
         }
         text
     }
@@ -270,7 +273,10 @@ SUBDIR                END                   LAYERS  EXPIRES  REASON
 1 chain(s) would be removed"
         );
         let begun = ExpiryView::new(answer(7), false).text();
-        assert!(begun.ends_with("job 7 removes what expires"), "{begun}");
+        assert!(
+            begun.ends_with("job 7 is removing the expired chains"),
+            "{begun}"
+        );
         let nothing = ExpiryView::new(v1::ExpireBackupsResponse::default(), false);
         assert_eq!(nothing.text(), "nothing to remove");
     }
@@ -337,9 +343,9 @@ LAYER                 MEMBER  TABLE  ROWS  SIZE
 2026-11-23T19:08:00Z  m1      app.t  10    2.0 KiB
 
 restorable: 2026-11-23T19:08:00Z
-log of m1: 0/A, [0/A, 0/14]
+restorable LSNs of m1: 0/A, [0/A, 0/14]
 problem: object x is missing
-problems besides: 7 more damaged objects
+further problems: 7 more damaged objects
 "
         );
     }

@@ -89,9 +89,9 @@ impl DryRunView {
         let mut parts = vec![self.restore.clone()];
         parts.extend(self.members.iter().map(|member| member.text(&RESTORE)));
         parts.push(match self.refused() {
-            0 => "nothing stands in the way; nothing was changed".to_owned(),
-            1 => "1 thing stands in the way; nothing was changed".to_owned(),
-            things => format!("{things} things stand in the way; nothing was changed"),
+            0 => "no blockers found; nothing was changed".to_owned(),
+            1 => "1 blocker found; nothing was changed".to_owned(),
+            things => format!("{things} blockers found; nothing was changed"),
         });
         parts.join("\n\n")
     }
@@ -129,7 +129,7 @@ impl CheckedMemberView {
             None => format!("member {}", self.name),
         }];
         if let Some(error) = &self.error {
-            lines.push(format!("could not be looked at: {error}"));
+            lines.push(format!("could not be checked: {error}"));
         }
         let Some(check) = &self.check else {
             return lines.join("\n");
@@ -155,7 +155,7 @@ impl CheckedMemberView {
         lines.push(table.to_string());
         if !check.holds.is_empty() {
             let mut table =
-                Table::new(&["hold", "database", "log kept", "of", "state", "xmin age"]);
+                Table::new(&["hold", "database", "wal kept", "limit", "state", "xmin age"]);
             for hold in &check.holds {
                 table.row([
                     hold.name.clone(),

@@ -163,7 +163,7 @@ impl StatusView {
             (node, address) => format!("{node} at {address}"),
         };
         let cluster = match status.cluster_id.as_str() {
-            "" if status.starting => "starting: ask again in a moment".to_owned(),
+            "" if status.starting => "starting: try again in a moment".to_owned(),
             "" => "not initialised: run `holdfast init`".to_owned(),
             id => id.to_owned(),
         };
@@ -184,7 +184,7 @@ impl StatusView {
             (
                 "disk",
                 if status.storage_full {
-                    "nearly full: no new work is taken if this coordinator has to lead"
+                    "nearly full: as the leader, this coordinator accepts no new work"
                 } else {
                     ""
                 }
@@ -283,7 +283,7 @@ w1      -         0       4      yes                                 0.1.0
 w2      -         0       4      missing since 2026-12-23T11:00:00Z  0.1.0
 
 warning: worker w2 is missing, since 2026-12-23T11:00:00Z
-  start it, or take it off the list: holdfast worker remove w2
+  start it, or remove it: holdfast worker remove w2
 "
         );
     }

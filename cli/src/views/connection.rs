@@ -95,7 +95,7 @@ impl CheckedStoresView {
             let unseen = match row.unseen.is_empty() {
                 true => None,
                 false => Some(format!(
-                    "does not see what {} wrote: it looks at another place",
+                    "cannot see what {} wrote: the URI points to different storage on the two workers",
                     row.unseen.join(", ")
                 )),
             };
@@ -166,7 +166,7 @@ impl ResidencyView {
             text.push_str(&format!("\nand {more} more"));
         }
         if self.is_fine() {
-            text.push_str("\neverything lies where it belongs");
+            text.push_str("\nevery object is in the right store");
         }
         text
     }
@@ -194,7 +194,7 @@ mod tests {
         let split = view(vec![row("w1", &["w2"]), row("w2", &["w1"])]);
         assert!(!split.is_fine());
         assert!(
-            split.text().contains("does not see what w2 wrote"),
+            split.text().contains("cannot see what w2 wrote"),
             "{}",
             split.text()
         );

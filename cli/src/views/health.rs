@@ -47,7 +47,7 @@ impl ProtectionView {
     }
 
     pub(super) fn table(all: &[Self]) -> Table {
-        let mut table = Table::new(&["source", "of it", "protected until", "age", "collection"]);
+        let mut table = Table::new(&["source", "scope", "protected until", "age", "collection"]);
         for one in all {
             let parts = [one.databases.as_slice(), &one.tables].concat();
             table.row([
@@ -137,7 +137,7 @@ impl HealthView {
             false => format!("{table}\n\n"),
         };
         match (self.healthy, self.sources.as_slice()) {
-            (true, []) => "no source is registered, and nothing needs a person".to_owned(),
+            (true, []) => "no source is registered, and nothing needs attention".to_owned(),
             (true, _) => format!("{sources}all is well"),
             (false, _) => format!("{sources}{}", ProblemView::list(&self.problems)),
         }
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(
             ill.text(),
             "\
-SOURCE  OF IT  PROTECTED UNTIL       AGE     COLLECTION
+SOURCE  SCOPE  PROTECTED UNTIL       AGE     COLLECTION
 bank    all    2026-12-23T11:00:00Z  60 min  file:///b
 shop    all    no backup             -       -
 

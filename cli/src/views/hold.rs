@@ -8,7 +8,7 @@ use super::{nonzero, seconds, some};
 use crate::output::Table;
 
 const STANDING_HEADER: [&str; 7] = [
-    "member", "database", "slot", "log kept", "of", "state", "xmin age",
+    "member", "database", "slot", "wal kept", "limit", "state", "xmin age",
 ];
 
 fn standing_cells(standing: &v1::HoldStanding) -> [String; 7] {
@@ -94,7 +94,7 @@ impl HoldsView {
         let table = holds_table(&self.holds);
         let standings = all_standings_table(&self.holds);
         match (table.is_empty(), standings.is_empty()) {
-            (true, _) => "nothing is held".to_owned(),
+            (true, _) => "no holds".to_owned(),
             (false, true) => table.to_string(),
             (false, false) => format!("{table}\n\n{standings}"),
         }

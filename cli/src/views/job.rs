@@ -26,7 +26,7 @@ pub(crate) struct JobView {
 fn expired_text(chain: &v1::ExpiredChain) -> String {
     let stayed = match chain.refused {
         0 => String::new(),
-        refused => format!(", {refused} stayed"),
+        refused => format!(", {refused} not removed"),
     };
     let (objects, bytes) = (chain.objects, ByteCount(chain.bytes));
     format!("{}: {objects} objects, {bytes}{stayed}", chain.subdir)
@@ -149,7 +149,7 @@ impl JobView {
         let more = self
             .job
             .notes_left_out
-            .then(|| "note: there was more to say than is kept: see the workers' logs".to_owned());
+            .then(|| "note: further notes were omitted: see the workers' logs".to_owned());
         notes.chain(more).collect()
     }
 
@@ -472,12 +472,12 @@ m1      region=eu  3.0 MiB  12.0 MiB  1/4    app.accounts on w1: reading (idle 1
         assert!(
             text.ends_with(
                 "
-MEMBER  DATABASE  SLOT            LOG KEPT  OF       STATE     XMIN AGE
+MEMBER  DATABASE  SLOT            WAL KEPT  LIMIT    STATE     XMIN AGE
 m1      bank      holdfast_t_7_5  1.0 MiB   4.0 MiB  reserved  12
 
 note: database bank: one
 note: two
-note: there was more to say than is kept: see the workers' logs"
+note: further notes were omitted: see the workers' logs"
             ),
             "{text}"
         );

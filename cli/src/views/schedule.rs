@@ -17,7 +17,7 @@ fn keys_text(keys: &v1::ScheduleKeys) -> String {
     let kms = keys.kms.iter().map(String::as_str);
     let all: Vec<&str> = passphrase.into_iter().chain(kms).collect();
     let kept = match keys.former {
-        true => "; the keys from before are kept for the chain that was begun with them",
+        true => "; the previous keys are kept for the chain that uses them",
         false => "",
     };
     format!("{}{kept}", all.join(", "))
@@ -79,19 +79,19 @@ impl ScheduleView {
             ("state", self.0.state.clone()),
             ("next run", self.0.next_run.clone()),
             ("recurs", self.0.recurrence.clone()),
-            ("takes", self.0.backup_type.clone()),
-            ("of", self.0.source.clone()),
+            ("type", self.0.backup_type.clone()),
+            ("source", self.0.source.clone()),
             ("only", self.covers()),
-            ("into", self.0.into.clone()),
+            ("collection", self.0.into.clone()),
             ("stores", stores),
-            ("keeps", history.to_owned()),
-            ("kept", self.kept()),
+            ("history", history.to_owned()),
+            ("retention", self.kept()),
             ("options", options.unwrap_or_default().given().join(", ")),
             ("encrypted with", keys),
             ("workers in", self.0.execution_locality.clone()),
-            ("pair with", nonzero(self.0.partner)),
+            ("paired with", nonzero(self.0.partner)),
             ("after a failure", self.0.on_execution_failure.clone()),
-            ("while one runs", self.0.on_previous_running.clone()),
+            ("on overlap", self.0.on_previous_running.clone()),
             ("owner", self.0.owner.clone()),
             ("created", self.0.created.clone()),
             ("last due", self.0.last_due.clone()),
@@ -132,7 +132,15 @@ impl SchedulesView {
             return "no schedules".to_owned();
         }
         let header = [
-            "schedule", "label", "status", "next run", "recurs", "takes", "of", "into", "running",
+            "schedule",
+            "label",
+            "status",
+            "next run",
+            "recurs",
+            "type",
+            "source",
+            "collection",
+            "running",
             "state",
         ];
         let mut table = Table::new(&header);

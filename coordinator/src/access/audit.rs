@@ -227,7 +227,7 @@ pub(super) async fn feed_sink(core: Arc<Core>) {
             disk.write_atomically(&path, written.to_string().as_bytes())
         });
         if let Err(error) = writing.await {
-            tracing::warn!(%error, "cannot record how far the audit log is written");
+            tracing::warn!(%error, "cannot record the write position of the audit log");
         }
     }
 }

@@ -181,7 +181,7 @@ pub(super) fn is_current(core: &Core) -> bool {
 /// Brings this coordinator's state up to date. The error is safe for strangers.
 pub(super) async fn confirm(core: &Core) -> Result<(), Fault> {
     core.replica.linearizable().await.map_err(|_| {
-        let message = "this coordinator cannot check credentials, because it reaches no leader";
+        let message = "this coordinator cannot check credentials, because it cannot reach a leader";
         Fault::new(ErrorCode::NoLeader, message)
             .hint("try again in a moment; the cluster key works without a leader")
     })

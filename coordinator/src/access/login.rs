@@ -215,7 +215,7 @@ fn slow_login<'a>(
         .ok_or_else(|| {
             Fault::new(
                 ErrorCode::ResourceExhausted,
-                "too many logins are under way",
+                "too many logins are in progress",
             )
             .hint("try again in a moment")
         })

@@ -221,7 +221,7 @@ async fn commit(core: Arc<Core>, term: Arc<LeaderTerm>, batch: Vec<Submit>) {
                 return;
             }
             Ok(other) => {
-                tracing::error!(?other, "reports have an outcome of another kind");
+                tracing::error!(?other, "unexpected outcome for a batch of reports");
                 return;
             }
             Err(fault) => {

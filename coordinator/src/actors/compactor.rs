@@ -79,17 +79,17 @@ impl SuccessfulRun {
         match self.submit(core, min_layers).await {
             Ok(None) => true,
             Ok(Some(submitted)) => {
-                tracing::debug!(%schedule, job = submitted.job, "a chain is compacted");
+                tracing::debug!(%schedule, job = submitted.job, "compaction submitted");
                 true
             }
             // Some sources cannot merge their layers, which is not worth logging.
             Err(fault) if fault.code == ErrorCode::Unsupported => true,
             Err(fault) if fault.is_retryable() => {
-                tracing::debug!(%schedule, chain = %self.full, %fault, "a chain is not compacted yet");
+                tracing::debug!(%schedule, chain = %self.full, %fault, "cannot submit a compaction yet");
                 false
             }
             Err(fault) => {
-                tracing::warn!(%schedule, chain = %self.full, %fault, "a chain is not compacted");
+                tracing::warn!(%schedule, chain = %self.full, %fault, "cannot submit a compaction");
                 true
             }
         }

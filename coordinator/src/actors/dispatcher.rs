@@ -232,7 +232,7 @@ async fn grant(core: Arc<Core>, term: Arc<LeaderTerm>, assignments: Vec<Assignme
     let leases = match core.replica.propose(Action::GrantLeases { grants }).await {
         Ok(Outcome::Leases(leases)) => leases,
         Ok(other) => {
-            tracing::error!(?other, "grants have an outcome of another kind");
+            tracing::error!(?other, "unexpected outcome for a batch of leases");
             return;
         }
         Err(fault) => {

@@ -144,7 +144,12 @@ impl<P: EffectHandler> RunnerActor<P> {
             Ok(()) => {
                 let failures = self.queue.succeeded(key);
                 if P::IS_LOGGED && failures > 0 {
-                    tracing::info!(failures, effect = what, ?key, "effect works again");
+                    tracing::info!(
+                        failures,
+                        effect = what,
+                        ?key,
+                        "effect succeeded after retries"
+                    );
                 }
                 if let Some(job) = P::job(key) {
                     self.term.notes.settled(job, what);

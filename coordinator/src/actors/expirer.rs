@@ -67,7 +67,7 @@ async fn remove(core: &Core, job: JobId, chain: String) -> Result<(), EffectErro
         // The job was paused or cancelled in the meantime. The ledger determines what is pending
         // now.
         Err(fault) => {
-            tracing::debug!(%job, %fault, "a chain is not removed");
+            tracing::debug!(%job, %fault, "cannot start removing a chain");
             return Err(EffectError::Later);
         }
     }
@@ -78,7 +78,7 @@ async fn remove(core: &Core, job: JobId, chain: String) -> Result<(), EffectErro
     };
     tracing::info!(
         %job, %chain, objects = report.objects, bytes = report.bytes.0, refused = report.refused,
-        "an expired chain is removed"
+        "removed an expired chain"
     );
     let expired = Action::ChainExpired {
         job,
@@ -134,7 +134,7 @@ async fn removed(core: &Core, to_remove: &ChainToRemove) -> Result<ExpiryReport,
 fn note(chain: &str, report: &ExpiryReport) -> Option<String> {
     let why = report.refusal.as_ref()?;
     Some(format!(
-        "chain {chain} has expired, and the store did not let {} object(s) of it go; the next expiry tries again: {why}",
+        "chain {chain} has expired, but the store refused to delete {} object(s); the next expiry tries again: {why}",
         report.refused
     ))
 }

@@ -46,12 +46,12 @@ async fn run_due_expiries(core: Arc<Core>, before: ExpiryAttempts) -> ExpiryAtte
         }
         match due.look(&core).await {
             ExpiryOutcome::Again(why) => {
-                tracing::debug!(schedule = %id, %why, "old chains are looked for again soon");
+                tracing::debug!(schedule = %id, %why, "cannot submit an expiry, trying again soon");
                 tries.insert(id, now);
             }
             ExpiryOutcome::Done(action) => {
                 if let Err(fault) = core.replica.make(action).await {
-                    tracing::debug!(schedule = %id, %fault, "an expiry is not told");
+                    tracing::debug!(schedule = %id, %fault, "cannot record the start of an expiry");
                 }
             }
         }

@@ -82,14 +82,14 @@ impl EffectHandler for Finisher {
 
 /// Fails a job after a permanent error outside any task. The effect is then no longer pending.
 pub(crate) async fn fail_job(core: &Core, job: JobId, fault: Fault) -> Result<(), EffectError> {
-    tracing::debug!(%job, %fault, "job fails");
+    tracing::debug!(%job, %fault, "failing the job");
     match core.replica.make(Action::FailJob { job, fault }).await {
         Ok(()) => Ok(()),
         Err(fault) if fault.is_retryable() => Err(fault.into()),
         // The job was paused, cancelled or ended in the meantime. The ledger determines what is
         // pending now.
         Err(fault) => {
-            tracing::debug!(%job, %fault, "job cannot fail any more");
+            tracing::debug!(%job, %fault, "too late to fail the job");
             Err(EffectError::Later)
         }
     }
@@ -256,7 +256,7 @@ async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(),
             if let Some(why) = missed {
                 tracing::warn!(
                     full = %job, why,
-                    "a chain ends without a last incremental: instants before the next full cannot be restored"
+                    "a chain ends without a final incremental: times between its end and the next full backup cannot be restored"
                 );
             }
             Ok(())
@@ -307,7 +307,7 @@ async fn settle(core: &Core, action: Action) -> Result<(), EffectError> {
         Ok(()) => Ok(()),
         Err(fault) if fault.is_retryable() => Err(fault.into()),
         Err(fault) => {
-            tracing::debug!(%fault, "effect was overtaken");
+            tracing::debug!(%fault, "effect is no longer needed");
             Err(EffectError::Later)
         }
     }

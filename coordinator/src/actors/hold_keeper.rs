@@ -65,8 +65,8 @@ impl EffectHandler for HoldKeeper {
     fn describe(key: &MemberHold) -> &'static str {
         match key.change {
             HoldChange::Release => "releasing a hold",
-            HoldChange::ReleaseAt(_) => "releasing a hold on a server that a member has left",
-            HoldChange::Advance(..) => "moving a hold",
+            HoldChange::ReleaseAt(_) => "releasing a hold on a member's former server",
+            HoldChange::Advance(..) => "advancing a hold",
         }
     }
 
@@ -139,7 +139,7 @@ async fn execute_hold_order(
         Err(_) => Err(EffectError::Retry(Fault::new(
             ErrorCode::Unavailable,
             format!(
-                "worker {worker} did not see to hold {} on member {} in time",
+                "worker {worker} did not handle hold {} on member {} in time",
                 order.hold, order.member.name
             ),
         ))),

@@ -244,7 +244,7 @@ async fn look(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
     } = watched;
     let asking = ask_member(core, term, kind, &member, CheckWhat::Hold(hold));
     let Ok((_, outcome)) = tokio::time::timeout(HOLD_CHECK_TIMEOUT, asking).await else {
-        tracing::debug!(%hold, member = %member.name, "there is no word of how a hold stands");
+        tracing::debug!(%hold, member = %member.name, "no report on the status of a hold");
         return;
     };
     let fault = match outcome {
@@ -256,7 +256,7 @@ async fn look(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
                 return;
             }
             let what = format!(
-                "member {} does not keep the log any more: the hold was dropped there, or the member is another server now",
+                "member {} no longer retains the WAL: the hold was dropped there, or the member is now a different server",
                 member.name
             );
             Fault::new(ErrorCode::HistoryGone, what)
@@ -266,10 +266,10 @@ async fn look(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
     if fault.code != ErrorCode::HistoryGone {
         // The check will be repeated. An unreachable member is reported with the jobs that it
         // affects.
-        tracing::debug!(%hold, member = %member.name, %fault, "cannot look how a hold stands");
+        tracing::debug!(%hold, member = %member.name, %fault, "cannot check the status of a hold");
         return;
     }
-    tracing::warn!(%hold, member = %member.name, %fault, "a hold was given up");
+    tracing::warn!(%hold, member = %member.name, %fault, "a hold was lost");
     term.hold_statuses
         .note(hold, &member.name, Vec::new(), was_there);
     if !give_up(core, hold).await {
@@ -283,7 +283,7 @@ async fn give_up(core: &Core, hold: HoldId) -> bool {
         Ok(Outcome::Refused(_)) => false,
         Ok(_) => true,
         Err(fault) => {
-            tracing::debug!(%hold, %fault, "that a hold is gone is not noted yet");
+            tracing::debug!(%hold, %fault, "cannot record the loss of a hold yet");
             true
         }
     }

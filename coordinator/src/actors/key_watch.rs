@@ -26,7 +26,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("key watch", core, term, |core, term| async move {
         loop {
             let took = round(&core, &term).await.unwrap_or_else(|fault| {
-                tracing::debug!(%fault, "secrets are not sealed again yet");
+                tracing::debug!(%fault, "cannot reseal secrets yet");
                 Duration::ZERO
             });
             tokio::time::sleep(PAUSE.max(took * PAUSE_FACTOR)).await;

@@ -420,7 +420,7 @@ impl LeaderActor {
             // This node still leads, but no quorum has confirmed it. Retry on the next tick.
             return;
         }
-        tracing::info!(term = number, node = %self.core.config.raft.node, "taking office as the leader");
+        tracing::info!(term = number, node = %self.core.config.raft.node, "leader term started");
         self.leader_tasks = Some(LeaderTasks::start_term(&self.core, number));
         self.hand_out_due = true;
         context.run_later(HAND_OUT_PAUSE, |actor, _| actor.hand_out_effects());
@@ -429,7 +429,7 @@ impl LeaderActor {
     fn step_down(&mut self) {
         self.starting_term = None;
         if let Some(leader_tasks) = self.leader_tasks.take() {
-            tracing::info!(term = leader_tasks.term.number, "leaving office");
+            tracing::info!(term = leader_tasks.term.number, "leader term ended");
             end_term(&self.core, &leader_tasks.term);
         }
     }

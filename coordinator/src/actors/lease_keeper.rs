@@ -55,12 +55,12 @@ fn silent(core: &Core, term: &LeaderTerm) -> Vec<(WorkerId, Incarnation)> {
 async fn expire(core: &Core, term: &LeaderTerm, silent: Vec<(WorkerId, Incarnation)>) {
     for (worker, incarnation) in silent {
         match note_missing(core, &worker, incarnation, false).await {
-            Ok(true) => tracing::warn!("worker {worker} fell silent, its leases end"),
+            Ok(true) => tracing::warn!("worker {worker} stopped responding, revoking its leases"),
             Ok(false) => {}
             // There is no quorum, or this node no longer leads. The next check, on any leader,
             // finds the worker again.
             Err(fault) => {
-                tracing::debug!(%worker, %fault, "worker not expired yet");
+                tracing::debug!(%worker, %fault, "cannot mark the worker as missing yet");
                 continue;
             }
         }

@@ -50,7 +50,7 @@ async fn record_outages(core: &Core, news: Vec<Action>) {
         return;
     }
     if let Err(fault) = core.replica.propose(Action::Batch(news)).await {
-        tracing::debug!(%fault, "outages are not told yet");
+        tracing::debug!(%fault, "cannot record outages yet");
     }
 }
 

@@ -146,17 +146,17 @@ async fn run_due_schedules(core: Arc<Core>, tries: Arc<RunAttempts>) {
             let Some(action) = action else { return };
             match core.replica.propose(action).await {
                 Ok(Outcome::Refused(fault)) => {
-                    tracing::debug!(schedule = %id, %fault, "somebody else was faster");
+                    tracing::debug!(schedule = %id, %fault, "the schedule was already updated");
                 }
                 Ok(_) => {
                     tries.forget(id);
                     if let Some(why) = ended {
-                        tracing::warn!(schedule = %id, why, "a chain has ended: a full is taken now");
+                        tracing::warn!(schedule = %id, why, "a chain has ended: starting a full backup");
                     }
                 }
                 // The run is still due, and will be retried.
                 Err(fault) => {
-                    tracing::debug!(schedule = %id, %fault, "a schedule's run is not told")
+                    tracing::debug!(schedule = %id, %fault, "cannot record a scheduled run")
                 }
             }
         }
@@ -196,12 +196,12 @@ impl DueRun {
                 Err(fault) if self.is_renewed && ends_chain(None, &fault) => RunResult::Skipped,
                 Err(fault) if self.may_try_again(&fault, core.env.clock.now()) => {
                     if tries.note(id, monotonic) {
-                        tracing::info!(schedule = %id, %fault, "a run that is due is tried again and again");
+                        tracing::info!(schedule = %id, %fault, "cannot submit a scheduled run yet, retrying");
                     }
                     return None;
                 }
                 Err(fault) => {
-                    tracing::warn!(schedule = %id, %fault, "a run could not be submitted");
+                    tracing::warn!(schedule = %id, %fault, "cannot submit a scheduled run");
                     RunResult::Refused(fault)
                 }
             },

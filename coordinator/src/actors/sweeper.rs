@@ -50,7 +50,7 @@ impl EffectHandler for Sweeper {
     const IS_LOGGED: bool = true;
 
     fn describe(_: &JobId) -> &'static str {
-        "removing what the job left"
+        "removing the job's leftover objects"
     }
 
     fn job(key: &JobId) -> Option<JobId> {
@@ -132,7 +132,7 @@ async fn sweep(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(), Ef
     }
     if report.refused > 0 {
         // Do not retry for ever. If the store forbids removals, the leftovers only cost space.
-        tracing::warn!(%job, objects = report.refused, "the store does not let what a job left be removed");
+        tracing::warn!(%job, objects = report.refused, "the store refused to delete a job's leftover objects");
     }
     let action = Action::JobSwept {
         job,
@@ -149,7 +149,7 @@ async fn note_layer(
     job: JobId,
     spec: &BackupSpec,
 ) -> Result<(), EffectError> {
-    let what = format!("looking at {}", spec.path);
+    let what = format!("inspecting {}", spec.path);
     let layer = match core.bounded(what, store.load_layer(&spec.path)).await {
         Ok(layer) if layer.manifest.job == job => layer,
         Ok(_) => return Ok(()),
@@ -169,7 +169,7 @@ pub(crate) fn start_retention(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermL
     TermLoop::start("retention", core, term, |core, _| async move {
         loop {
             if let Err(fault) = forget(&core).await {
-                tracing::debug!(%fault, "old jobs not forgotten yet");
+                tracing::debug!(%fault, "cannot remove old job records yet");
             }
             tokio::time::sleep(RETENTION_PAUSE).await;
         }

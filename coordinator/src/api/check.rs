@@ -57,7 +57,7 @@ pub(super) async fn check_restore(
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "a restore onto a source of kind {} has no dry run: a table of it is nothing but its rows",
+                "a restore to a source of kind {} has no dry run, because its tables have no definitions to check",
                 spec.kind
             ),
         )
@@ -86,7 +86,7 @@ pub(super) async fn show_definitions(
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "a backup of a source of kind {} has no definitions: a table of it is nothing but its rows",
+                "a backup of a source of kind {} has no definitions: its tables consist only of rows",
                 spec.kind
             ),
         ));
@@ -111,7 +111,10 @@ async fn ask_of_restore(
     let worker_spec =
         (core.replica).read(|ledger| for_worker(ledger, key, &JobSpec::Restore(spec.clone())))?;
     let JobSpec::Restore(worker_spec) = worker_spec else {
-        return Err(Fault::new(ErrorCode::Internal, "a restore is no restore"));
+        return Err(Fault::new(
+            ErrorCode::Internal,
+            "expected the specification of a restore",
+        ));
     };
     let questions = (spec.members.iter().zip(0..))
         .map(|(member, index)| {

@@ -218,7 +218,7 @@ pub(super) async fn remove_worker(core: &Core, worker: &str) -> Result<(), Fault
             ErrorCode::FailedPrecondition,
             format!("worker {worker} is not missing"),
         )
-        .hint("stop it first; one that was killed is missing when its lease has ended")),
+        .hint("stop it first; a killed worker counts as missing once its lease has expired")),
         Some(Some(_)) => {
             core.replica.make(removal(worker.clone())).await?;
             tracing::info!("worker {worker} removed");

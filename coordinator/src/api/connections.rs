@@ -41,7 +41,7 @@ pub(super) async fn put(
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
                 format!(
-                    "connection {name} cannot lead through another connection ({})",
+                    "connection {name} cannot refer to another connection ({})",
                     external.connection
                 ),
             )
@@ -139,7 +139,7 @@ pub(super) async fn check(
     let Some(present) = core.current_term.present() else {
         return Err(Fault::new(
             ErrorCode::NoLeader,
-            "stores are tried out through the leader, and there is none that can be reached",
+            "cannot test the store: no leader is reachable",
         )
         .hint("try again in a moment, or see `holdfast status`"));
     };
@@ -273,7 +273,7 @@ async fn ask(
     let gone = || {
         Fault::new(
             ErrorCode::Unavailable,
-            format!("worker {}, which was asked, went away", one.worker),
+            format!("worker {} disconnected before it answered", one.worker),
         )
         .hint("try again in a moment")
     };

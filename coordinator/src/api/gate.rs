@@ -92,6 +92,6 @@ pub(super) fn late(kind: CallKind, deadline: Duration) -> Fault {
             ErrorCode::Unknown,
             format!("the request was not answered within {seconds} s; it may still take effect"),
         )
-        .hint("look whether it did, or repeat it with the same request key"),
+        .hint("check whether it took effect, or repeat it with the same request key"),
     }
 }

@@ -115,7 +115,7 @@ fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
             ),
         )
         .hint(format!(
-            "drop it all the same with `holdfast hold drop {id} --force`: the next backup of the schedule is then a full"
+            "to drop it anyway, run `holdfast hold drop {id} --force`; the schedule's next backup is then a full backup"
         ))),
     }
 }
@@ -124,8 +124,8 @@ fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
 async fn forget(core: &Core, left: Vec<FormerHold>) -> Result<v1::DropHoldResponse, Fault> {
     let servers: Vec<&str> = left.iter().map(|it| it.member.address.as_str()).collect();
     let warning = format!(
-        "if there still is a server at {}, it keeps its log until its replication slots whose names begin with holdfast_ are dropped there: \
-         SELECT pg_drop_replication_slot('…')",
+        "if the server at {} still exists, it retains WAL until you drop its replication slots \
+         whose names begin with holdfast_: SELECT pg_drop_replication_slot('…')",
         servers.join(", ")
     );
     for former in left {
@@ -145,10 +145,14 @@ async fn forget(core: &Core, left: Vec<FormerHold>) -> Result<v1::DropHoldRespon
 fn drop_consequences(hold: &HoldRecord) -> String {
     match &hold.chain {
         Some(chain) => format!(
-            "the members of {} let the history go that chain {} in {} continues with: its next incremental is refused, and a \
-             new full backup, which a schedule takes at once, starts another chain. What the chain holds can be restored as before.",
+            "the members of {} release the history needed to continue chain {} in {}. Its \
+             backups remain restorable, but no incremental can follow. The next full backup \
+             starts a new chain; a schedule takes one at once.",
             hold.source, chain.layer.full, chain.collection
         ),
-        None => format!("the members of {} let its history go", hold.source),
+        None => format!(
+            "the members of {} release the history that it retained",
+            hold.source
+        ),
     }
 }

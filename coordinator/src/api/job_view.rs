@@ -191,10 +191,10 @@ fn running_status(job: &Job, waiting: &[String]) -> String {
     match (job.state(), waiting.first()) {
         (state, _) if state.is_terminal() => String::new(),
         (_, Some(reason)) => reason.clone(),
-        (JobState::Pending, None) => "waiting to be taken up".to_owned(),
+        (JobState::Pending, None) => "waiting to start".to_owned(),
         (_, None) if job.expiring().is_some() => "removing".to_owned(),
         (JobState::Running, None) => job.phase().to_string(),
-        (JobState::Reverting, None) => "undoing what was done".to_owned(),
+        (JobState::Reverting, None) => "rolling back".to_owned(),
         (_, None) => String::new(),
     }
 }
@@ -322,7 +322,7 @@ fn waiting_reasons(
         reasons.extend(progress.members.iter().flat_map(|member| {
             member.running.iter().map(|task| {
                 format!(
-                    "waiting for worker {} to let go of {}",
+                    "waiting for worker {} to release {}",
                     task.worker, task.name
                 )
             })
@@ -330,7 +330,7 @@ fn waiting_reasons(
     }
     let lingering = job.lingering().map(|(task, _, lease)| {
         format!(
-            "waiting for worker {} to let go of {}",
+            "waiting for worker {} to release {}",
             lease.worker,
             job.task_name(task)
         )
@@ -344,7 +344,7 @@ fn stuck_lines(job: &Job, progress: &JobProgress, context: ViewContext<'_>) -> V
     let stuck = stuck_tasks(job, progress, context.now);
     let line = |task: &&RunningTask| {
         format!(
-            "{} has not moved since {} on worker {}",
+            "{} has made no progress since {} on worker {}",
             task.name, task.moved_at, task.worker
         )
     };

@@ -55,7 +55,7 @@ pub(super) fn job_waits(
         party: "worker".to_owned(),
         name: task.worker.to_string(),
         since: task.moved_at.to_string(),
-        error: format!("{} does not move", task.name),
+        error: format!("{} is making no progress", task.name),
         gives_up: String::new(),
     });
     let named = cramped.into_iter().chain(outages);
@@ -84,7 +84,7 @@ pub(super) const WAITING_FOR: &str = "waiting for ";
 pub(super) fn waiting_lines(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> Vec<String> {
     let limit = ledger.outage_limit(job);
     let cramped = context.cramped.map(|(node, since)| {
-        format!("{WAITING_FOR}room at coordinator {node} since {since}: {CRAMPED}")
+        format!("{WAITING_FOR}disk space on coordinator {node} since {since}: {CRAMPED}")
     });
     let waits = parties(job).into_iter().map(|outage| {
         let who = outage.in_words(job, limit);

@@ -90,7 +90,7 @@ impl Coordinator {
         if request.reason.len() > MAX_REASON {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("a reason has at most {MAX_REASON} bytes"),
+                format!("the reason is longer than {MAX_REASON} bytes"),
             ));
         }
         let job = JobId(request.job);
@@ -134,10 +134,10 @@ fn read_verb(text: &str) -> Result<ControlVerb, Fault> {
         other => Err(Fault::new(
             ErrorCode::InvalidArgument,
             format!(
-                "\"{}\" is nothing a job can be asked for",
+                "\"{}\" is not a valid action for a job",
                 other.escape_debug()
             ),
         )
-        .hint("ask for pause, resume or cancel")),
+        .hint("use pause, resume or cancel")),
     }
 }

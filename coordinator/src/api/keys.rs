@@ -71,7 +71,7 @@ pub(super) async fn change_keys(
     if further.is_empty() && request.drop.is_empty() {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
-            "nothing is to be changed: no key is to be added, and none to be dropped",
+            "nothing to change: the request neither adds nor drops a key",
         ));
     }
     let store = open(core, &request.collection).await?;
@@ -114,7 +114,7 @@ pub(super) async fn change_keys(
     }
     Err(Fault::new(
         ErrorCode::Unavailable,
-        format!("the keys of {subdir} are being changed by others"),
+        format!("the keys of {subdir} are being changed by another request"),
     )
     .hint("try again in a moment"))
 }

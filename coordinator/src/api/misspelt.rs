@@ -45,7 +45,7 @@ impl Coordinator {
             format!("source {source} has no {what} {}", name.escape_debug()),
         )
         .hint(format!(
-            "see what it has with `holdfast source check {source}`"
+            "list its contents with `holdfast source check {source}`"
         )))
     }
 }

@@ -25,7 +25,7 @@ pub(super) async fn check(
         "" => "LATEST",
         text => text,
     };
-    let what = format!("looking at the stores of {collection}");
+    let what = format!("inspecting the stores of {collection}");
     let finding = store.resolve_subdir(subdir);
     let subdir = bounded_by(MANY_CALLS_TIMEOUT, &what, finding).await?;
     let keys = read_ring(request.encryption)?;

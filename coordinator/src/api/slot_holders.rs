@@ -57,9 +57,9 @@ fn foreign_slot(slot: &Value) -> Value {
     json!({
         "object": format!("{SLOT}{name}"),
         "level": "handled",
-        "what": format!("it belongs to no hold of this cluster, and keeps {kept} of log on the server's disk"),
+        "what": format!("it belongs to no hold of this cluster, and retains {kept} of WAL on the server's disk"),
         "remedy": format!(
-            "unless another cluster needs it, in database {database}: SELECT pg_drop_replication_slot('{name}'); DROP PUBLICATION IF EXISTS {publication};"
+            "unless another cluster needs it, run this in database {database}: SELECT pg_drop_replication_slot('{name}'); DROP PUBLICATION IF EXISTS {publication};"
         ),
     })
 }
@@ -95,7 +95,7 @@ pub(super) fn holder_of(ledger: &Ledger, hold: HoldId) -> Option<String> {
     Some(match labels.is_empty() {
         false => format!("held by schedule {}; do not drop it", labels.join(", ")),
         true => format!(
-            "held by the chain {} in {}; to give that up: holdfast hold drop {}",
+            "held by the chain {} in {}; to release it: holdfast hold drop {}",
             chain.layer.full, chain.collection, hold.id
         ),
     })
@@ -156,7 +156,7 @@ mod tests {
         };
         let has =
             |field: &str, text: &str| finding[field].as_str().is_some_and(|it| it.contains(text));
-        assert!(has("what", "keeps 12.0 MiB of log"), "{finding}");
+        assert!(has("what", "retains 12.0 MiB of WAL"), "{finding}");
         assert!(
             has(
                 "remedy",

@@ -158,7 +158,7 @@ impl WatchState {
         self.api.own_view(self.job).ok_or_else(|| {
             Fault::new(
                 ErrorCode::NotFound,
-                format!("job {} has been forgotten", self.job),
+                format!("job {} is no longer in the job history", self.job),
             )
         })
     }

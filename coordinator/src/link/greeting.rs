@@ -53,19 +53,17 @@ pub(super) fn read_hello(hello: v1::Hello) -> Result<WorkerHello, Fault> {
         .parse()
         .map_err(|error| invalid(format!("worker {worker}: {error}")))?;
     if hello.incarnation == Incarnation::NONE.0 {
-        return Err(invalid(format!(
-            "worker {worker} does not say which process it is"
-        )));
+        return Err(invalid(format!("worker {worker} sent no process identity")));
     }
     if !(1..=MAX_SLOTS).contains(&hello.slots) {
         return Err(invalid(format!(
-            "worker {worker} offers {} slots; 1 to {MAX_SLOTS} are possible",
+            "worker {worker} offers {} slots, but the range is 1 to {MAX_SLOTS}",
             hello.slots
         )));
     }
     if hello.held.len() > MAX_HELD || hello.version.len() > MAX_VERSION {
         return Err(invalid(format!(
-            "worker {worker} announces itself beyond the limits"
+            "worker {worker} sent too many leases or too long a version in its hello"
         )));
     }
     Ok(WorkerHello {
@@ -189,7 +187,7 @@ fn other_key(core: &Core, worker: &WorkerId, is_known: bool) -> HelloError {
     )
     .hint("copy the key file of a coordinator, and start the worker with it (--key-file)");
     if is_known {
-        tracing::error!(%worker, %fault, "a worker of this cluster has another key");
+        tracing::error!(%worker, %fault, "a worker of this cluster has a different cluster key");
         HelloError::NotLeader
     } else {
         HelloError::Dismissed(fault)
@@ -285,7 +283,7 @@ mod tests {
             (|hello| hello.worker = "../w".into(), "worker \"../w\""),
             (|hello| hello.worker = String::new(), "not a legal name"),
             (|hello| hello.locality = "eu".into(), "key=value"),
-            (|hello| hello.incarnation = 0, "which process it is"),
+            (|hello| hello.incarnation = 0, "no process identity"),
             (|hello| hello.slots = 0, "0 slots"),
             (|hello| hello.slots = 100_000, "100000 slots"),
         ];

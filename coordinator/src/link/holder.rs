@@ -18,7 +18,7 @@ pub(super) fn check_holder(
         |held: &holdfast_ledger::Lease| held.worker == *worker && held.incarnation == incarnation;
     if let Some(task) = ledger.task(lease.task) {
         if lease.epoch > task.epoch {
-            return Err(foreign(lease, worker, "has not been given to anybody"));
+            return Err(foreign(lease, worker, "was never granted"));
         }
         if let Some(held) = &task.lease
             && lease.epoch == task.epoch
@@ -42,7 +42,7 @@ fn foreign(lease: Lease, worker: &WorkerId, why: &str) -> Fault {
     Fault::new(
         ErrorCode::StaleEpoch,
         format!(
-            "worker {worker} reports under a lease that is not its own: that of task {} under epoch {} {why}",
+            "worker {worker} reported under a lease that it does not hold: the lease of task {} under epoch {} {why}",
             lease.task, lease.epoch
         ),
     )

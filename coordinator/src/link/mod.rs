@@ -69,7 +69,9 @@ impl WorkerLink for WorkerLinkService {
         let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
             fault_to_status(&Fault::new(
                 ErrorCode::ResourceExhausted,
-                format!("this coordinator has {MAX_STREAMS} workers connected and takes no more"),
+                format!(
+                    "this coordinator has reached its limit of {MAX_STREAMS} connected workers"
+                ),
             ))
         })?;
         let core = Arc::clone(&self.core);

@@ -58,7 +58,7 @@ pub(super) async fn run(
         }
         Err(HelloError::NotLeader) => send_to_worker(&outbox, not_leader(&core)).await,
         Err(HelloError::Dismissed(fault)) => {
-            tracing::warn!(%fault, "worker dismissed");
+            tracing::warn!(%fault, "worker rejected");
             send_to_worker(&outbox, dismissed(&fault)).await;
         }
     }
@@ -112,7 +112,7 @@ async fn converse(
     send_to_worker(&outbox, welcome(core, announced)).await;
     let now = core.env.clock.monotonic();
     let (id, closed) = term.sessions.open(worker, incarnation, outbox, now);
-    tracing::debug!(%worker, incarnation = incarnation.0, "worker's stream begins");
+    tracing::debug!(%worker, incarnation = incarnation.0, "worker's stream started");
     grant_again(core, present, announced);
     loop {
         let message = tokio::select! {
@@ -221,7 +221,7 @@ async fn handle_worker_message(
         Some(Up::HoldDone(done)) => {
             match HoldAnswer::try_from(done) {
                 Ok(answer) => term.answer_hold(answer),
-                Err(fault) => tracing::warn!(%worker, %fault, "malformed word on a hold"),
+                Err(fault) => tracing::warn!(%worker, %fault, "malformed report on a hold"),
             }
             ControlFlow::Continue(())
         }
@@ -245,7 +245,7 @@ async fn handle_worker_message(
             ControlFlow::Break(())
         }
         Some(Up::Hello(_)) | None => {
-            tracing::warn!(%worker, "worker breaks the protocol, closing its stream");
+            tracing::warn!(%worker, "worker violated the protocol, closing its stream");
             ControlFlow::Break(())
         }
     }
@@ -270,7 +270,7 @@ async fn handle_task_report(
         Err(Fault::new(
             ErrorCode::InvalidArgument,
             format!(
-                "a report of {bytes} bytes is beyond the limit of {MAX_REPORT_BYTES}: use smaller batches"
+                "a report of {bytes} bytes exceeds the limit of {MAX_REPORT_BYTES}: use smaller batches"
             ),
         ))
     } else {
@@ -323,7 +323,7 @@ async fn say_goodbye(core: &Core, present: &TermHandle, announced: &WorkerHello)
             tracing::info!("worker {worker} was stopped");
         }
         Err(fault) => {
-            tracing::warn!(%worker, %fault, "goodbye not noted; the lease will end by itself");
+            tracing::warn!(%worker, %fault, "cannot record the worker's shutdown; its lease will expire");
         }
     }
 }

@@ -69,14 +69,14 @@ impl Decision {
     pub(crate) fn reason(&self) -> String {
         match self {
             Self::Expires => String::new(),
-            Self::IsFinished => "it had expired before, and some of it is left".to_owned(),
-            Self::Stays(KeepReason::Newest) => "it is the newest that can be restored".to_owned(),
-            Self::Stays(KeepReason::Within(before)) => format!("it reaches beyond {before}"),
+            Self::IsFinished => "it expired earlier, but was not fully removed".to_owned(),
+            Self::Stays(KeepReason::Newest) => "it is the newest restorable chain".to_owned(),
+            Self::Stays(KeepReason::Within(before)) => format!("it ends at or after {before}"),
             Self::Stays(KeepReason::Counted(keep)) => format!("it is among the last {keep} fulls"),
             Self::Stays(KeepReason::Used(who)) => who.clone(),
             Self::Stays(KeepReason::Locked(until)) => format!("its objects are locked until {until}"),
             Self::Stays(KeepReason::Unknown) => {
-                "it is encrypted or damaged, and another cluster wrote it: what it holds is not known here without its key"
+                "another cluster wrote it, and it is encrypted or damaged, so its contents are unknown"
                     .to_owned()
             }
             Self::Stays(KeepReason::Obstacle(what)) => what.clone(),
@@ -120,7 +120,7 @@ pub(crate) fn decide(chains: &[ChainFacts], rule: Rule, now: Timestamp) -> Vec<D
 pub(crate) fn limit(decisions: &mut [Decision], max_chains: usize) {
     let too_many = decisions.iter_mut().filter(|it| it.goes()).skip(max_chains);
     for decision in too_many {
-        let what = format!("one expiry removes at most {max_chains} chains: expire again");
+        let what = format!("one expiry removes at most {max_chains} chains: run it again");
         *decision = Decision::Stays(KeepReason::Obstacle(what));
     }
 }
@@ -201,8 +201,8 @@ mod tests {
     #[test]
     fn a_chain_goes_when_all_that_it_can_restore_is_old_enough() {
         let chains = [chain(1, 10), chain(10, 20), chain(20, 30), chain(30, 40)];
-        let newest = "it is the newest that can be restored";
-        let beyond = "it reaches beyond 1970-01-21T00:00:00Z";
+        let newest = "it is the newest restorable chain";
+        let beyond = "it ends at or after 1970-01-21T00:00:00Z";
         assert_eq!(
             reasons(&chains, older_than(20)),
             ["goes", beyond, beyond, newest]
@@ -210,7 +210,7 @@ mod tests {
         // The cutoff falls within the second chain, which is kept whole.
         assert_eq!(
             reasons(&chains, older_than(15))[..2],
-            ["goes", "it reaches beyond 1970-01-16T00:00:00Z"]
+            ["goes", "it ends at or after 1970-01-16T00:00:00Z"]
         );
         assert_eq!(
             reasons(&chains, older_than(90)),
@@ -226,7 +226,7 @@ mod tests {
         assert!(decisions[0].goes() && decisions[1].goes());
         assert_eq!(
             decisions[2].reason(),
-            "one expiry removes at most 2 chains: expire again"
+            "one expiry removes at most 2 chains: run it again"
         );
         assert_eq!(decisions[3], Decision::Stays(KeepReason::Newest));
     }
@@ -239,7 +239,7 @@ mod tests {
             keep_fulls: Some(keep),
         };
         let counted = "it is among the last 3 fulls";
-        let newest = "it is the newest that can be restored";
+        let newest = "it is the newest restorable chain";
         assert_eq!(
             reasons(&chains, rule(None, 3)),
             ["goes", counted, counted, newest]
@@ -248,7 +248,7 @@ mod tests {
             reasons(&chains, rule(Some(90), 3)),
             ["goes", counted, counted, newest]
         );
-        let beyond = "it reaches beyond 1970-01-02T00:00:00Z";
+        let beyond = "it ends at or after 1970-01-02T00:00:00Z";
         assert_eq!(
             reasons(&chains, rule(Some(1), 1)),
             [beyond, beyond, beyond, newest]
@@ -268,12 +268,7 @@ mod tests {
         let chains = [chain(1, 1), chain(2, 2), damaged, marked];
         assert_eq!(
             reasons(&chains, older_than(90)),
-            [
-                "goes",
-                "it is the newest that can be restored",
-                "goes",
-                "goes"
-            ]
+            ["goes", "it is the newest restorable chain", "goes", "goes"]
         );
         let decisions = decide(&chains, older_than(90), day(100));
         assert_eq!(decisions[3], Decision::IsFinished);
@@ -333,7 +328,7 @@ mod tests {
                 "its objects are locked until 1970-04-12T00:00:00Z",
                 "goes",
                 "give all stores",
-                "it is the newest that can be restored"
+                "it is the newest restorable chain"
             ]
         );
     }

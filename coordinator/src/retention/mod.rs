@@ -90,7 +90,7 @@ async fn carry_out(
 ) -> Result<(Vec<(StoredChain, Decision)>, Option<v1::SubmitJobResponse>), Fault> {
     let collection = order.collection;
     let store = core.open_existing(collection).await?;
-    let what = format!("looking at the chains of {collection}");
+    let what = format!("inspecting the chains of {collection}");
     let mut refusal = None;
     for _ in 0..ATTEMPTS {
         let looking = look(core, &store, order, now);
@@ -121,7 +121,7 @@ async fn carry_out(
             Err(fault) => return Err(fault),
         }
     }
-    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "no expiry was begun")))
+    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "no expiry was started")))
 }
 
 /// A chain as it is stored in the collection.
@@ -334,7 +334,7 @@ fn missing_stores(
     let held = known.held.get(full).map_or(0, |(_, _, stores)| *stores);
     let (needed, given) = (stores.max(held), store.location().stores().len());
     (usize::from(needed) > given).then(|| {
-        format!("it is spread over {needed} stores, and {given} was given: give the URIs of all")
+        format!("it spans {needed} stores, but the request names {given}: give the URIs of all its stores")
     })
 }
 
@@ -353,7 +353,7 @@ fn foreign_claim(known: &LedgerChains, unfinished: Vec<UnfinishedLayer>) -> Opti
         None => "somebody".to_owned(),
     };
     Some(format!(
-        "{whose} has begun a backup on it; if that is dead, remove {}/BACKUP-LOCK",
+        "{whose} has started a backup on it; if that job no longer runs, remove {}/BACKUP-LOCK",
         begun.path
     ))
 }

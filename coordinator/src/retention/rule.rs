@@ -27,9 +27,9 @@ impl Rule {
         if before.is_none() && keep_fulls.is_none() {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                "nothing says which backups expire",
+                "no retention rule is given",
             )
-            .hint("say how old they are (OLDER THAN '30d'), or how many fulls stay (KEEP LAST 8 FULLS), or both"));
+            .hint("give an age (OLDER THAN '30d'), a number of full backups to keep (KEEP LAST 8 FULLS), or both"));
         }
         Ok(Self { before, keep_fulls })
     }
@@ -72,7 +72,7 @@ fn read_instant(text: &str, now: Timestamp) -> Result<Timestamp, Fault> {
             ErrorCode::InvalidArgument,
             format!("{time} is in the future: it is {now} now"),
         )
-        .hint("write a time of the past, or an age such as 30d")),
+        .hint("write a time in the past, or an age such as 30d")),
     }
 }
 

@@ -129,10 +129,10 @@ fn kept_for_ever(by: ScheduleId) -> Fault {
     Fault::new(
         ErrorCode::FailedPrecondition,
         format!(
-            "schedule {by} takes backups of the same into the same collection, and keeps them for ever"
+            "schedule {by} backs up the same data into the same collection, and keeps its backups for ever"
         ),
     )
     .hint(format!(
-        "say how long it keeps them too, or give it another collection: holdfast schedule alter {by}"
+        "give that schedule a retention too, or another collection: holdfast schedule alter {by}"
     ))
 }

@@ -173,9 +173,9 @@ impl Cadences<'_> {
                 FullsOption::Fitting => {
                     return Err(Fault::new(
                         ErrorCode::InvalidArgument,
-                        "when fulls are taken is empty",
+                        "the cron expression for full backups is empty",
                     )
-                    .hint("give a cadence, or ALWAYS"));
+                    .hint("give a cron expression, or ALWAYS"));
                 }
                 fulls => fulls,
             },
@@ -245,7 +245,7 @@ mod tests {
             (
                 ("@daily", Some("@hourly")),
                 (Some("@weekly"), None),
-                Err("more often"),
+                Err("more frequent"),
             ),
             (
                 ("@daily", None),

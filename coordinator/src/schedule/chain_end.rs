@@ -81,14 +81,14 @@ impl<'a> ChainEnds<'a> {
             .is_some_and(|full| !full.keeps_history)
         {
             return Some(format!(
-                "a member of source {} is backed up in snapshot mode, in which it keeps no log",
+                "a member of source {} is backed up in snapshot mode, which retains no WAL",
                 source.name
             ));
         }
         let is_held = (self.held).contains(&(&template.source, template.collection.as_str()));
         (!is_held).then(|| {
             format!(
-                "source {} does not keep the log that it goes on with",
+                "source {} no longer retains the history needed to continue the chain",
                 source.name
             )
         })

@@ -43,11 +43,11 @@ pub(crate) async fn control(
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
                 format!(
-                    "\"{}\" is nothing a schedule can be asked for",
+                    "\"{}\" is not a valid action for a schedule",
                     other.escape_debug()
                 ),
             )
-            .hint("ask for pause, resume, run or drop"));
+            .hint("use pause, resume, run or drop"));
         }
     };
     let before = views_of(core, &[id]).await.into_iter().next();
@@ -74,7 +74,7 @@ fn check_chain(ledger: &Ledger, id: ScheduleId) -> Result<(), Fault> {
         None => Ok(()),
         Some((why, full)) => Err(Fault::new(
             ErrorCode::FailedPrecondition,
-            format!("schedule {id} can take no incremental, for its chain has ended: {why}"),
+            format!("schedule {id} cannot take an incremental, because its chain has ended: {why}"),
         )
         .hint(format!("run schedule {full}, which takes full backups"))),
     }

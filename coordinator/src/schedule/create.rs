@@ -55,7 +55,7 @@ pub(crate) async fn create(
     if request.if_not_exists && request.label.is_empty() {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
-            "whether a schedule exists is told by its label, and none is given",
+            "IF NOT EXISTS finds a schedule by its label, and no label is given",
         )
         .hint("give the schedule a label, or leave IF NOT EXISTS out"));
     }
@@ -167,7 +167,7 @@ pub(super) fn read_keep(age: Option<&str>, fulls: Option<u32>) -> Result<KeepCha
         Ok(None) if text.is_empty() || text.eq_ignore_ascii_case("forever") => Ok(Millis(0)),
         Ok(None) => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("keep: \"{}\" is no age", text.escape_debug()),
+            format!("keep: \"{}\" is not an age", text.escape_debug()),
         )
         .hint("write an age such as 30d (w, d, h or min), or forever")),
         Err(fault) => Err(fault.context("keep")),
@@ -218,7 +218,7 @@ pub(super) fn next_of(cron: &Cron, now: Timestamp) -> Result<Timestamp, Fault> {
     cron.next_after(now).ok_or_else(|| {
         Fault::new(
             ErrorCode::InvalidArgument,
-            format!("'{cron}' does not come again"),
+            format!("'{cron}' matches no future time"),
         )
     })
 }

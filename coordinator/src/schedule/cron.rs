@@ -35,7 +35,7 @@ impl Cron {
         let refuse = |why: String| {
             Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("\"{}\" is no cadence: {why}", text.escape_debug()),
+                format!("\"{}\" is not a valid cron expression: {why}", text.escape_debug()),
             )
             .hint("write minute, hour, day of the month, month and day of the week, such as '30 2 * * 1', or @hourly, @daily, @weekly, @monthly, @yearly")
         };
@@ -43,7 +43,7 @@ impl Cron {
         let word = WORDS.iter().find(|(word, _)| *word == lower);
         let fields = match word {
             Some((_, fields)) => fields,
-            None if text.starts_with('@') => return Err(refuse("there is no such word".into())),
+            None if text.starts_with('@') => return Err(refuse("unknown keyword".into())),
             None => text,
         };
         let count = fields.split_whitespace().count();
@@ -63,7 +63,7 @@ impl Cron {
         };
         match cron.next_after(Timestamp::default()) {
             Some(_) => Ok(cron),
-            None => Err(refuse("it never comes".into())),
+            None => Err(refuse("it never matches a date".into())),
         }
     }
 
@@ -138,8 +138,8 @@ mod tests {
             ("0 0 0 * * *", "6 fields"),
             ("61 * * * *", ""),
             ("x * * * *", ""),
-            ("@fortnightly", "no such word"),
-            ("0 0 30 2 *", "never comes"),
+            ("@fortnightly", "unknown keyword"),
+            ("0 0 30 2 *", "never matches"),
         ] {
             let fault = Cron::read(text).expect_err(text);
             assert_eq!(fault.code, ErrorCode::InvalidArgument);

@@ -64,7 +64,7 @@ async fn take(core: &Core, full: JobId) -> Result<(), Fault> {
             ClosingStep::Take(last) => {
                 let job = Box::pin(last.submit(core)).await?;
                 let (schedule, chain) = (last.record.id, last.chain.as_str());
-                tracing::debug!(%schedule, chain, %job, "the last incremental of a chain is taken");
+                tracing::debug!(%schedule, chain, %job, "submitted the final incremental of a chain");
                 return Ok(());
             }
         }

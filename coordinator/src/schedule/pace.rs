@@ -61,7 +61,7 @@ impl Pace {
                     return Err(Fault::new(
                         ErrorCode::InvalidArgument,
                         format!(
-                            "the schedule leaves no time for incrementals: '{recurring}' does not come more often than '{full}'"
+                            "the schedule leaves no time for incrementals: '{recurring}' is not more frequent than '{full}'"
                         ),
                     )
                     .hint("take fulls less often, or every time with ALWAYS"));
@@ -119,7 +119,7 @@ mod tests {
                     let found = pace.incremental.map(|cron| cron.to_string());
                     assert_eq!(found.as_deref(), incremental);
                 }
-                (Err(fault), None) => assert!(fault.message.contains("more often"), "{fault}"),
+                (Err(fault), None) => assert!(fault.message.contains("more frequent"), "{fault}"),
                 (pace, expected) => panic!("{expected:?}: {pace:?}"),
             }
         }

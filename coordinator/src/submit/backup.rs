@@ -56,10 +56,10 @@ pub(super) fn read(
         Some(Layer::Full(false) | Layer::AppendToLatest(false) | Layer::Compact(_)) | None => {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                "the backup does not say which layer it writes",
+                "the request does not specify the backup type",
             )
             .hint(
-                "ask for a full, for an incremental on the latest full, or for one on a named full",
+                "request a full backup, or an incremental on the latest or a named full backup",
             ));
         }
     };
@@ -195,28 +195,28 @@ pub(super) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
         if parsed.as_of.is_some() {
             return refuse(
                 ErrorCode::Unsupported,
-                "cannot be read as of the past: its backup ends where its servers are when all is read",
-                "leave AS OF out; for times in between take incrementals with revision_history, and restore AS OF them",
+                "cannot be backed up as of a past time: its backup ends at the servers' position when the copy finishes",
+                "leave AS OF out; for point-in-time restores, take incrementals with revision_history and use AS OF in the restore",
             );
         }
         if parsed.start_chain == Some(true) && parsed.mode != BackupMode::Full {
             return refuse(
                 ErrorCode::InvalidArgument,
-                "starts a chain with a full backup, and this one is an incremental",
-                "leave start_chain out: an incremental goes on with what its chain keeps",
+                "can start a chain only with a full backup, and this backup is an incremental",
+                "leave start_chain out: an incremental continues an existing chain",
             );
         }
     } else if parsed.start_chain == Some(true) {
         return refuse(
             ErrorCode::Unsupported,
-            "keeps history by itself, for as long as it is told to",
+            "retains its own history, for as long as its settings specify",
             "leave start_chain out: incrementals can follow every full",
         );
     }
     match parsed.target.pattern() {
         Some(pattern) if !kind.descriptor().has_schemas => refuse(
             ErrorCode::Unsupported,
-            &format!("has no schemas, and its tables are not named by patterns such as {pattern}"),
+            &format!("has no schemas, so it does not accept table patterns such as {pattern}"),
             "back up the database as a whole, or its tables by name",
         ),
         _ => Ok(()),
@@ -266,23 +266,23 @@ fn chain_hold(
         return Err(Fault::new(
             ErrorCode::ChainRule,
             format!(
-                "no incremental can follow in {chain}: a member of source {source} was backed up in snapshot mode, in which it keeps no log"
+                "no incremental can follow in {chain}: a member of source {source} was backed up in snapshot mode, which retains no WAL"
             ),
         )
         .hint(format!(
-            "see what the member lacks with `holdfast source check {source}`, and take a full backup: in log mode it starts a new chain"
+            "see what the member lacks with `holdfast source check {source}`; a full backup in log mode then starts a new chain"
         )));
     }
     let why = match holds.find(|hold| hold.is_of_chain(collection, full)) {
         Some(hold) if hold.releasing.is_none() => return Ok(hold.id),
-        Some(hold) => format!("its hold {} was given up", hold.id),
+        Some(hold) => format!("its hold {} was dropped", hold.id),
         None if is_alone => "its full was taken without start_chain".to_owned(),
-        None => "its full was taken without start_chain, its hold was given up, or a newer chain took its place"
+        None => "its full was taken without start_chain, its hold was dropped, or a newer chain replaced it"
             .to_owned(),
     };
     Err(Fault::new(
         ErrorCode::ChainRule,
-        format!("source {source} does not keep the history that {chain} goes on with: {why}"),
+        format!("source {source} no longer retains the history needed to continue {chain}: {why}"),
     )
     .hint("take a full backup: it starts a new chain"))
 }
@@ -396,7 +396,7 @@ async fn find_place(
     Err(Fault::new(
         ErrorCode::AlreadyExists,
         format!(
-            "every directory of {} that was tried is taken by another full backup",
+            "found no free directory in {}: other full backups have taken every name tried",
             parsed.collection
         ),
     )
@@ -423,7 +423,7 @@ pub(super) async fn check_free(
             })
     });
     if let Some(job) = busy {
-        return Err(taken(collection, path, &format!("job {job} writes it")));
+        return Err(taken(collection, path, &format!("job {job} is writing it")));
     }
     let store = match core.open_existing(collection).await {
         Ok(store) => store,
@@ -431,7 +431,7 @@ pub(super) async fn check_free(
         Err(fault) if fault.code == ErrorCode::NotFound => return Ok(()),
         Err(fault) => return Err(fault),
     };
-    let what = format!("looking at {path} in {collection}");
+    let what = format!("inspecting {path} in {collection}");
     let loading = store.load_layer_unless_sealed(path);
     match core.bounded(&what, loading).await {
         Ok(Some(layer)) => {
@@ -496,7 +496,7 @@ async fn append(
                 None => (latest, None),
                 Some(chain) => {
                     let note = format!(
-                        "no incremental can follow the latest full backup, {latest}: this one continues the chain {chain}, and is restored from that"
+                        "no incremental can follow the latest full backup, {latest}: this backup continues the chain {chain}, so restore it from that chain"
                     );
                     (chain, Some(note))
                 }
@@ -508,7 +508,7 @@ async fn append(
             ErrorCode::NotFound,
             format!("there is no full backup in '{subdir}' of {collection} to append to"),
         )
-        .hint("list what there is with `holdfast backups list`, or take a full backup")
+        .hint("list the backups with `holdfast backups list`, or take a full backup")
     };
     let subdir = match core.bounded(&what, store.resolve_subdir(&subdir)).await {
         Err(fault) if fault.code == ErrorCode::NotFound => {
@@ -634,19 +634,19 @@ mod tests {
             (
                 logged,
                 &|request| request.as_of = "-10s".into(),
-                Some("as of the past"),
+                Some("as of a past time"),
             ),
             (mvcc, &|request| request.as_of = "-10s".into(), None),
             (logged, &|request| request.revision_history = true, None),
             (logged, &chain(true), None),
             (logged, &chain(false), None),
-            (mvcc, &chain(true), Some("keeps history by itself")),
+            (mvcc, &chain(true), Some("retains its own history")),
             (mvcc, &chain(false), None),
             (logged, &append(None), None),
             (
                 logged,
                 &append(Some(true)),
-                Some("this one is an incremental"),
+                Some("this backup is an incremental"),
             ),
             (logged, &append(Some(false)), None),
             (

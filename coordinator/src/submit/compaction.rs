@@ -98,9 +98,9 @@ fn check_fields(request: &v1::SubmitBackupRequest) -> Result<(), Fault> {
         None => Ok(()),
         Some((what, _)) => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("a compaction merges what was backed up, and takes no word on {what}"),
+            format!("a compaction merges existing backups, and does not accept {what}"),
         )
-        .hint("leave it out: the new layer holds what the merged ones do")),
+        .hint("leave it out: the new layer has the same contents as the merged layers")),
     }
 }
 
@@ -142,7 +142,7 @@ async fn submit(
         return Err(Fault::new(
             ErrorCode::FailedPrecondition,
             format!(
-                "source {} has lost a member that the chain {full} holds",
+                "source {} no longer has a member that the chain {full} contains",
                 last.source
             ),
         )
@@ -153,7 +153,7 @@ async fn submit(
     check_free(core, collection, &path).await.map_err(|fault| {
         match fault.code {
             ErrorCode::AlreadyExists => fault.hint(
-                "these layers were merged before, or a compaction of them left its claim there: compact the chain when it has one more",
+                "these layers were already merged, or an earlier compaction left its claim: compact again after the next incremental",
             ),
             _ => fault,
         }
@@ -184,7 +184,7 @@ fn check_chain(last: &Manifest, collection: &Collection) -> Result<(), Fault> {
     if last.tiers != collection.location().tiers() {
         return Err(Fault::new(
             ErrorCode::ChainRule,
-            "the chain has stores for other localities than those that were given",
+            "the localities of the given stores differ from those of the chain's stores",
         )
         .hint("give the URIs of all stores that the chain was written to"));
     }

@@ -48,9 +48,9 @@ pub(crate) fn own_key(text: &str) -> Result<Option<RequestKey>, Fault> {
         false => Ok(key),
         true => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("request key {text} is of the form that belongs to runs of schedules"),
+            format!("request key {text} has a form that is reserved for scheduled runs"),
         )
-        .hint("choose one that begins with something else")),
+        .hint("choose a key with another prefix")),
     }
 }
 
@@ -150,7 +150,7 @@ pub(crate) async fn propose(
             other => return Err(crate::replica::unexpected(&other)),
         }
     }
-    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "no job id could be drawn")))
+    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "cannot generate a job id")))
 }
 
 fn path_of_job(core: &Core, job: JobId) -> String {

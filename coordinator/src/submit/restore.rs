@@ -111,7 +111,7 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
         (
             options.verify_data && !options.schema_only,
             "cannot use \"verify_backup_table_data\" without \"schema_only\"",
-            "a restore that loads the rows compares them anyway",
+            "a restore that loads the rows verifies them anyway",
         ),
         (
             options.skip_missing_sequences && !is_of_tables,
@@ -141,10 +141,10 @@ fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "cannot use \"schema_only\" with a source of kind {kind}: a table of it is nothing but its rows"
+                "cannot use \"schema_only\" with a source of kind {kind}: its tables consist only of rows"
             ),
         )
-        .hint("verify the backup instead: that reads all of it and writes nothing"));
+        .hint("verify the backup instead, which reads all of it and writes nothing"));
     }
     parsed.job_options.check(JobKind::Restore, kind)?;
     let given = parsed.options.given();
@@ -152,7 +152,7 @@ fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "cannot use \"{option}\" with a source of kind {kind}: it has neither foreign keys nor sequences nor rights"
+                "cannot use \"{option}\" with a source of kind {kind}: it has no foreign keys, sequences or privileges"
             ),
         )
         .hint("leave the option out"));
@@ -273,7 +273,7 @@ fn plan(
         Some(other) => {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
-                format!("restores do not go back to {other}"),
+                format!("cannot restore as of {other}"),
             ));
         }
     };
@@ -304,7 +304,7 @@ fn spec_of(
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
             format!(
-                "source {} is of kind {}, and the backup is of a source of kind {}",
+                "source {} is of kind {}, but the backup comes from a source of kind {}",
                 source.name, source.kind, newest.kind
             ),
         ));

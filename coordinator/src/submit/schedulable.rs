@@ -57,6 +57,6 @@ async fn check_empty(core: &Core, collection: &Collection) -> Result<(), Fault> 
             ErrorCode::AlreadyExists,
             format!("{collection} already holds backups, the newest in '{latest}'"),
         )
-        .hint("choose another place, or say that the schedule is to go on there with ignore_existing_backups")),
+        .hint("choose another collection, or use this one anyway with ignore_existing_backups")),
     }
 }

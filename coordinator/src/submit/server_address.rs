@@ -40,7 +40,7 @@ impl ServerAddress {
             return Err(invalid("is too long"));
         }
         if text.chars().any(|c| c.is_control() || c.is_whitespace()) {
-            return Err(invalid("has a blank or a control character in it"));
+            return Err(invalid("contains a space or a control character"));
         }
         let schemes = AddressSyntax::PostgresUrl.schemes();
         let rest = schemes.iter().find_map(|scheme| text.strip_prefix(scheme));
@@ -49,7 +49,7 @@ impl ServerAddress {
         let mut take = |name: &str| settings.remove(name).filter(|value| !value.is_empty());
         if SECRETS.iter().any(|name| take(name).is_some()) {
             return Err(invalid("holds a password").hint(
-                "leave it out, and give the password by itself: it is kept sealed, and an address is shown",
+                "give the password separately: passwords are stored encrypted, but addresses are displayed",
             ));
         }
         let host = take("host");
@@ -58,7 +58,7 @@ impl ServerAddress {
             .ok_or_else(|| invalid("names no host"))?;
         if host.contains(',') {
             return Err(invalid("names several hosts")
-                .hint("a member is one server: register each as a member of its own"));
+                .hint("a member is one server: register each host as a separate member"));
         }
         let port = match take("port") {
             None => DEFAULT_PORT,
@@ -66,7 +66,7 @@ impl ServerAddress {
                 .parse()
                 .ok()
                 .filter(|port| *port > 0)
-                .ok_or_else(|| invalid("has a port that is not a number of 1 to 65535"))?,
+                .ok_or_else(|| invalid("has a port that is not a number from 1 to 65535"))?,
         };
         Ok(Self {
             host: host.to_ascii_lowercase(),
@@ -110,7 +110,7 @@ fn settings(rest: &str) -> Result<BTreeMap<String, String>, Fault> {
         // The whole string is stored, including a value that a later one overrides.
         if value.contains("PRIVATE KEY") {
             return Err(invalid("holds a private key")
-                .hint("name a file in sslkey that every worker of the member has"));
+                .hint("set sslkey to a file that exists on every worker of the member"));
         }
         // Keep the first secret, so that it is detected even if a later setting overrides it.
         let is_first = |earlier: &String| SECRETS.contains(&name.as_str()) && !earlier.is_empty();
@@ -123,7 +123,11 @@ fn settings(rest: &str) -> Result<BTreeMap<String, String>, Fault> {
 
 /// Undoes percent-encoding.
 fn decode(text: &str) -> Result<String, Fault> {
-    let wrong = || invalid("has a % that is not followed by two hexadecimal digits of a text");
+    let wrong = || {
+        invalid(
+            "has an invalid percent-encoding: each % needs two hexadecimal digits, and the result must be text",
+        )
+    };
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
     while let Some(byte) = rest.next() {
@@ -193,7 +197,7 @@ mod tests {
         for (text, why) in [
             ("", "does not begin"),
             ("canary", "does not begin"),
-            ("host=canary user=a", "has a blank"),
+            ("host=canary user=a", "contains a space"),
             ("mysql://canary@h/x", "does not begin"),
             ("postgres://canary@/x", "names no host"),
             ("postgres://canary/x", "names no role"),

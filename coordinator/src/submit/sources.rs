@@ -39,7 +39,7 @@ pub(crate) fn read_source(
     let kind: SourceKind = request.kind.parse()?;
     if !(1..=MAX_MEMBERS).contains(&request.members.len()) {
         return Err(invalid(format!(
-            "source {name} has {} members; 1 to {MAX_MEMBERS} are possible",
+            "source {name} has {} members, but the range is 1 to {MAX_MEMBERS}",
             request.members.len()
         )));
     }
@@ -111,7 +111,7 @@ fn limits(
     if is_any && !kind.descriptor().has_member_limits {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("members of kind {kind} have no limits: the store paces what reads it, and keeps history as its own settings say"),
+            format!("members of kind {kind} have no limits: the store's own settings control its read rate and history"),
         )
         .hint("leave the limits out, or register a source of kind postgres"));
     }
@@ -122,13 +122,13 @@ fn limits(
     Ok(MemberLimits {
         streams: streams.and_then(|streams| u32::try_from(streams).ok()),
         bytes_per_second: limit(
-            "bytes a second",
+            "bytes per second",
             wire.bytes_per_second,
             before.bytes_per_second,
             MIN_RATE..=u64::MAX,
         )?,
         wal_budget: limit(
-            "bytes of log that a hold may keep",
+            "bytes of WAL that a hold may retain",
             wire.wal_budget,
             before.wal_budget,
             MIN_WAL_BUDGET..=u64::MAX,
@@ -149,14 +149,14 @@ fn limit(
         Some(value) if legal.contains(&value) => Ok(Some(value)),
         Some(value) => {
             let bounds = match *legal.end() {
-                u64::MAX => format!("{} at least", legal.start()),
+                u64::MAX => format!("at least {}", legal.start()),
                 max => format!("{} to {max}", legal.start()),
             };
             Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("{value} is no limit of {what}: {bounds}"),
+                format!("{value} is not a valid limit of {what}: expected {bounds}"),
             )
-            .hint("give 0 for what is usual"))
+            .hint("give 0 for the default"))
         }
     }
 }
@@ -205,13 +205,11 @@ fn secret(
     let password = &wire.password;
     if !password.is_empty() {
         if wire.clear_password {
-            return Err(invalid(
-                "a password is given, and is to be cleared".to_owned(),
-            ));
+            return Err(invalid("cannot both set and clear the password".to_owned()));
         }
         if password.len() > MAX_PASSWORD || password.contains('\0') {
             return Err(invalid(format!(
-                "a password has at most {MAX_PASSWORD} bytes, and no zero byte"
+                "a password must have at most {MAX_PASSWORD} bytes, and no NUL character"
             )));
         }
         return Ok(Some(key.seal_secret(&wire.address, password)));
@@ -271,7 +269,7 @@ pub(crate) fn lost_passwords(
         .filter(|member| had(&member.name))
         .map(|member| {
             format!(
-                "member {name} has no password now: its address leads to another server or role; if that needs one, give it with `holdfast source update`",
+                "member {name} has no password now, because its address names another server or role; if it needs one, set it with `holdfast source update`",
                 name = member.name
             )
         })

@@ -106,10 +106,7 @@ fn the_older_chain_goes_whole_and_the_newest_stays() {
             .map(|chain| (chain.subdir.as_str(), chain.layers, chain.expires))
             .collect();
         assert_eq!(shown, [(old.as_str(), 2, true), (new.as_str(), 1, false)]);
-        assert_eq!(
-            looked.chains[1].reason,
-            "it is the newest that can be restored"
-        );
+        assert_eq!(looked.chains[1].reason, "it is the newest restorable chain");
         assert_eq!(listed(&scene).await, [old.as_str(), &new]);
 
         let answer = begun(&scene, &expiry()).await;
@@ -190,14 +187,18 @@ fn what_a_store_does_not_let_go_is_noted_and_tried_again() {
         let job = begun(&scene, &expiry()).await.job;
         let job = scene.job_in(job, "succeeded").await;
         assert!(job.expired[0].refused > 0, "{job:?}");
-        assert!(job.notes[0].contains("did not let"), "{:?}", job.notes);
+        assert!(
+            job.notes[0].contains("refused to delete"),
+            "{:?}",
+            job.notes
+        );
         assert_eq!(listed(&scene).await, [new.as_str()]);
         plan.end_with(None);
         let again = scene.api.expire_backups(expiry()).await.expect("accepted");
         assert_eq!(again.chains[0].subdir, old);
         assert_eq!(
             again.chains[0].reason,
-            "it had expired before, and some of it is left"
+            "it expired earlier, but was not fully removed"
         );
         let job = scene.job_in(again.job, "succeeded").await;
         assert_eq!(job.expired[0].refused, 0);
@@ -242,7 +243,7 @@ fn rules_that_say_nothing_or_too_much_are_refused() {
             ..expiry()
         };
         for (older_than, text) in [
-            ("", "nothing says which"),
+            ("", "no retention rule"),
             ("soon", "neither an age nor a time"),
             ("9000-01-01T00:00:00Z", "in the future"),
         ] {
@@ -269,7 +270,7 @@ fn rules_that_say_nothing_or_too_much_are_refused() {
             .expect("looked at");
         assert_eq!(looked.job, 0);
         assert!(
-            looked.chains[0].reason.contains("reaches beyond"),
+            looked.chains[0].reason.contains("ends at or after"),
             "{looked:?}"
         );
         let now = scene.env.clock.now();

@@ -131,7 +131,7 @@ fn paused_is_shown_only_when_the_last_lease_is_gone() {
         let asked = scene.job(job).await;
         assert_eq!(asked.state, "pause-requested");
         assert!(
-            asked.waiting[0].contains("waiting for worker w to let go"),
+            asked.waiting[0].contains("waiting for worker w to release"),
             "{:?}",
             asked.waiting
         );
@@ -291,7 +291,7 @@ fn requests_that_cannot_be_are_refused_with_a_way_out() {
         })
         .await;
         assert!(
-            fault.message.contains("belongs to runs of schedules"),
+            fault.message.contains("reserved for scheduled runs"),
             "{fault}"
         );
 

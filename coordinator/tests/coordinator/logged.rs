@@ -217,7 +217,7 @@ async fn restores(scene: &Scene, worker: &FakeWorker, end: &str, newest: &str) {
     };
     let submitted = scene.api.submit_restore(beside).await.expect("accepted");
     let note = submitted.notes.join("; ");
-    assert!(note.contains("copy.old.accounts is there"), "{note}");
+    assert!(note.contains("copy.old.accounts already exists"), "{note}");
     scene.job_in(submitted.job, "succeeded").await;
     let spec = told();
     let ending = spec.job_options.name_ending.expect("a free one");
@@ -382,7 +382,7 @@ fn what_a_log_cannot_do_is_refused() {
         let fault = refusal(&scene, incremental()).await;
         assert_eq!(fault.code, ErrorCode::ChainRule, "{fault}");
         assert!(
-            fault.message.contains("does not keep the history"),
+            fault.message.contains("no longer retains the history"),
             "{fault}"
         );
 

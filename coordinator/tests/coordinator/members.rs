@@ -323,7 +323,12 @@ fn a_chain_s_hold_is_given_up_when_no_job_needs_it() {
         })
         .await;
         assert!(!dropped.no_op);
-        for text in ["shop", &hold.chain, "memory://vault", "is refused"] {
+        for text in [
+            "shop",
+            &hold.chain,
+            "memory://vault",
+            "no incremental can follow",
+        ] {
             assert!(dropped.warning.contains(text), "{}", dropped.warning);
         }
         let refused = scene.api.submit_backup(of_shop(incremental())).await;

@@ -86,7 +86,7 @@ fn a_full_follows_at_once_when_a_hold_is_gone() {
         until("the full has started, and says why", || async {
             let state = half(&scene, "INCREMENTAL").await.state;
             let is_told = state.starts_with("chain ended; full started (job ")
-                && state.contains("source shop does not keep the log");
+                && state.contains("source shop no longer retains the history");
             is_told.then_some(())
         })
         .await;

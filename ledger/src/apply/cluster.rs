@@ -13,7 +13,7 @@ impl Apply<'_> {
                 ErrorCode::AlreadyExists,
                 format!("the cluster is initialised already, as {own}"),
             )
-            .hint("to make another cluster, start its nodes with empty data directories")),
+            .hint("to create another cluster, start its nodes with empty data directories")),
             None => {
                 self.ledger.cluster = Some(cluster);
                 Ok(Outcome::Done)

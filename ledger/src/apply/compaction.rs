@@ -32,11 +32,11 @@ impl Apply<'_> {
                 return Err(Fault::new(
                     ErrorCode::FailedPrecondition,
                     format!(
-                        "this cluster does not know the layer '{path}' in '{}', which is to be merged",
+                        "cannot merge the layer '{path}' in '{}': this cluster has no record of it",
                         spec.collection
                     ),
                 )
-                .hint("only what this cluster has backed up is compacted: take a full backup, which starts a new chain"));
+                .hint("a cluster compacts only its own backups: take a full backup, which starts a new chain"));
             };
             if number > 0 {
                 if layer.start != Some(end) {

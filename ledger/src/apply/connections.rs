@@ -35,7 +35,7 @@ impl Apply<'_> {
                 .hint("choose another name, or change it with `holdfast connection alter`"));
             }
             (Some(before), true) if before.address != connection.address => {
-                self.check_unused(name, "lead elsewhere")?;
+                self.check_unused(name, "change its destination")?;
             }
             (Some(_), true) => {}
             (None, false) if self.ledger.connections.len() >= MAX_CONNECTIONS => {
@@ -89,7 +89,7 @@ impl Apply<'_> {
                 ),
             )
             .hint(
-                "drop the schedule, or move it; secrets of a connection may be changed at any time",
+                "drop the schedule, or give it another collection; a connection's secrets can be changed at any time",
             ));
         }
         let uses = |job: &JobId| {

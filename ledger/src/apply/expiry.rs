@@ -37,7 +37,7 @@ impl Apply<'_> {
                         spec.collection
                     ),
                 )
-                .hint("wait until it is needed no more, and expire again"));
+                .hint("wait until the chain is no longer needed, then run the expiry again"));
             }
         }
         Ok(())

@@ -68,7 +68,7 @@ impl Apply<'_> {
         Err(Fault::new(
             ErrorCode::HistoryGone,
             format!(
-                "source {} does not keep the history that the chain '{full}' in '{}' goes on with",
+                "source {} no longer retains the history needed to continue the chain '{full}' in '{}'",
                 spec.source, spec.collection
             ),
         )

@@ -104,12 +104,12 @@ impl Apply<'_> {
             Some(job) => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!(
-                    "job {} removes chains of '{}' at present",
+                    "job {} is already removing chains from '{}'",
                     job.id(),
                     spec.collection
                 ),
             )
-            .hint("wait for its end, or resume or cancel it")),
+            .hint("wait for that job to end, or resume or cancel it")),
         }
     }
 }

@@ -331,12 +331,12 @@ fn explain(id: JobId, illegal: IllegalTransition) -> Fault {
     let fault = Fault::new(ErrorCode::FailedPrecondition, illegal.to_string())
         .context(format_args!("job {id}"));
     let hint = match illegal.state {
-        state if state.is_terminal() => "the job is over: submit it again if it is still wanted",
+        state if state.is_terminal() => "the job has ended: submit a new one if you still need it",
         JobState::PauseRequested => {
             "its workers are being told to stop: ask again once the job is paused"
         }
         JobState::CancelRequested | JobState::Reverting => {
-            "what the job did is being undone: wait until that has ended"
+            "the job is being rolled back: wait until that has finished"
         }
         _ => return fault,
     };

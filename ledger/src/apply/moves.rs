@@ -24,11 +24,11 @@ impl Apply<'_> {
                 return Err(Fault::new(
                     ErrorCode::FailedPrecondition,
                     format!(
-                        "member {} of source {} stays where it is while job {} works on it",
+                        "member {} of source {} cannot be moved or removed while job {} uses it",
                         member.name, source.name, job.id
                     ),
                 )
-                .hint("its address can change at any time; for its locality, and to take it out, wait for the job, or cancel it"));
+                .hint("wait for the job, or cancel it; only the member's address can be changed at any time"));
             }
         }
         Ok(())

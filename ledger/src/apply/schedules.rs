@@ -100,9 +100,9 @@ impl Apply<'_> {
         if self.ledger.schedules.len() >= MAX_SCHEDULES {
             return Err(Fault::new(
                 ErrorCode::ResourceExhausted,
-                format!("there are {MAX_SCHEDULES} schedules, and no more may be"),
+                format!("the limit of {MAX_SCHEDULES} schedules is reached"),
             )
-            .hint("drop some"));
+            .hint("drop a schedule that is no longer used"));
         }
         Ok(())
     }
@@ -238,7 +238,7 @@ impl Apply<'_> {
         Err(Fault::new(
             ErrorCode::FailedPrecondition,
             format!(
-                "the keys of schedule {full} were changed {MAX_FORMER_KEYS} times since an incremental was taken, and all are kept until then"
+                "the keys of schedule {full} were changed {MAX_FORMER_KEYS} times since the last incremental, and the old keys must be kept until the next one"
             ),
         )
         .hint(format!("run it first: holdfast schedule run {full}, and then {incremental}")))
@@ -451,14 +451,14 @@ fn taken(id: ScheduleId) -> Fault {
         ErrorCode::AlreadyExists,
         format!("there is a schedule {id} already"),
     )
-    .hint("draw new ids and try again")
+    .hint("generate new ids and try again")
 }
 
 fn check_label(label: &str) -> Result<(), Fault> {
     if label.is_empty() || label.len() > MAX_LABEL_BYTES {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("a schedule's label has 1 to {MAX_LABEL_BYTES} bytes"),
+            format!("a schedule's label must have 1 to {MAX_LABEL_BYTES} bytes"),
         ));
     }
     Ok(())
@@ -469,7 +469,7 @@ fn check_cron(cron: &str) -> Result<(), Fault> {
     if cron.is_empty() || cron.len() > MAX_CRON_BYTES {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("a schedule's cadence has 1 to {MAX_CRON_BYTES} bytes"),
+            format!("a schedule's cron expression must have 1 to {MAX_CRON_BYTES} bytes"),
         ));
     }
     Ok(())

@@ -98,7 +98,7 @@ impl Apply<'_> {
 
     fn check_ids(&self, id: JobId, hold: HoldId) -> Result<(), Fault> {
         let taken = |what: String| {
-            Err(Fault::new(ErrorCode::AlreadyExists, what).hint("draw new ids and try again"))
+            Err(Fault::new(ErrorCode::AlreadyExists, what).hint("generate new ids and try again"))
         };
         // A hold may outlive its job, and still refers to the job's id.
         let remembered = self.ledger.holds.values().any(|hold| hold.job == id);
@@ -117,7 +117,7 @@ impl Apply<'_> {
         if live >= limit {
             return Err(Fault::new(
                 ErrorCode::ResourceExhausted,
-                format!("{live} jobs are under way, and no more than {limit} may be"),
+                format!("{live} jobs are unfinished, and the limit is {limit}"),
             )
             .hint("wait for one to end, cancel one, or raise the setting max_jobs"));
         }
@@ -234,7 +234,7 @@ impl Apply<'_> {
                         ),
                     )
                     .hint(
-                        "wait until the job is swept: then it is known whether the layer exists",
+                        "wait until the job has been cleaned up, which shows whether the layer exists",
                     ));
                 }
                 continue;
@@ -290,10 +290,10 @@ impl Apply<'_> {
         if newest.source != spec.source {
             return refuse(
                 format!(
-                    "the chain '{}' in '{}' is of source {}, not {}",
+                    "the chain '{}' in '{}' belongs to source {}, not {}",
                     spec.path.full, spec.collection, newest.source, spec.source
                 ),
-                "start a chain of its own with a full backup",
+                "take a full backup to start a new chain for this source",
             );
         }
         let continues = newest.path == parent.path

@@ -42,8 +42,8 @@ impl Apply<'_> {
                     format!("another process is registered as worker {id}"),
                 )
                 .hint(
-                    "give every worker its own id; if this one was restarted, its predecessor is \
-                     forgotten once its lease has run out",
+                    "give every worker its own id; if this one was restarted, the old process is \
+                     removed when its lease expires",
                 ));
             }
             let held = u32::try_from(before.leases.len()).unwrap_or(u32::MAX);
@@ -52,7 +52,7 @@ impl Apply<'_> {
                     ErrorCode::FailedPrecondition,
                     format!("worker {id} holds {held} tasks and offers {slots} slots"),
                 )
-                .hint("give leases back before offering less"));
+                .hint("release leases before offering fewer slots"));
             }
             record.registered_at = before.registered_at;
             record.leases = before.leases.clone();

@@ -53,7 +53,7 @@ fn check_tiling(job: &Job, segment: &Segment, findings: &mut Violations) {
             .checked_sub(1)
             .is_none_or(|before| segment.relation(before) != segment.relation(slot));
         findings.expect(InvariantId::J2, first || !start.is_open_end(), || {
-            format!("job {id}: span {slot} starts over")
+            format!("job {id}: span {slot} restarts the key range")
         });
     }
     findings.expect(
@@ -84,7 +84,7 @@ fn check_chain(
         segment
             .span_weight(slot)
             .is_some_and(|weight| active.credited <= weight),
-        || format!("job {id}: span {slot} is credited with more than it weighs"),
+        || format!("job {id}: the progress of span {slot} exceeds its weight"),
     );
     let mut bounds: Vec<(&SealedBytes, &SealedBytes)> = active
         .entries

@@ -9,7 +9,7 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
     for job in ledger.jobs() {
         let JobSpec::Backup(spec) = job.spec.as_ref() else {
             findings.expect(InvariantId::H1, job.hold.is_none(), || {
-                format!("job {} is no backup and has a hold", job.id)
+                format!("job {} is not a backup but has a hold", job.id)
             });
             continue;
         };
@@ -40,7 +40,7 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
             let keeps = newest.is_none_or(|layer| hold.position <= layer.end);
             findings.expect(InvariantId::H3, keeps, || {
                 format!(
-                    "hold {} of chain {} lets go of what comes after {}",
+                    "hold {} of chain {} releases history after {}",
                     hold.id, chain.layer.full, chain.layer
                 )
             });

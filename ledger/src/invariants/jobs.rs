@@ -40,13 +40,13 @@ pub(super) fn check(ledger: &Ledger, job: &Job, findings: &mut Violations) {
     findings.expect(
         InvariantId::B2,
         job.errors.len() <= MAX_JOB_ERRORS && job.transitions.len() <= MAX_TRANSITIONS,
-        || format!("job {id} keeps too many errors or transitions"),
+        || format!("job {id} stores too many errors or transitions"),
     );
     findings.expect(
         InvariantId::B2,
         job.notes.len() <= MAX_JOB_NOTES
             && job.notes.iter().all(|note| note.text.len() <= MAX_NOTE),
-        || format!("job {id} keeps too many notes, or too long ones"),
+        || format!("job {id} stores too many notes, or notes that are too long"),
     );
     let problems = &job.problems.named;
     findings.expect(
@@ -55,12 +55,16 @@ pub(super) fn check(ledger: &Ledger, job: &Job, findings: &mut Violations) {
             && problems
                 .iter()
                 .all(|problem| problem.text.len() <= MAX_NOTE),
-        || format!("job {id} keeps too many problems, or too long ones"),
+        || format!("job {id} stores too many problems, or problems that are too long"),
     );
     findings.expect(
         InvariantId::K1,
         ledger.attention.contains(&id) == job.needs_attention(),
-        || format!("job {id} is looked after wrongly"),
+        || {
+            format!(
+                "job {id} is wrongly included in, or missing from, the jobs that need attention"
+            )
+        },
     );
 }
 
@@ -116,7 +120,7 @@ fn check_transitions(job: &Job, findings: &mut Violations) {
         },
         || {
             format!(
-                "job {id} is {}, and doomed: {}",
+                "job {id} is {}, and must fail: {}",
                 job.state,
                 job.cannot_succeed()
             )
@@ -142,7 +146,12 @@ fn check_idle_job_leases(job: &Job, findings: &mut Violations) {
     findings.expect(
         InvariantId::J9,
         job.state != JobState::Paused || job.lingering.is_empty(),
-        || format!("job {} is paused while a worker may work for it", job.id),
+        || {
+            format!(
+                "job {} is paused while a worker may still work on it",
+                job.id
+            )
+        },
     );
 }
 
@@ -169,7 +178,7 @@ fn check_counters(job: &Job, findings: &mut Violations) {
             InvariantId::J10,
             counters.weight_done == counters.weight_total
                 && counters.spans_done == counters.spans_total,
-            || format!("job {id} has ended transferring without having done it all"),
+            || format!("job {id} left the transfer phase with work remaining"),
         );
     }
     if job.cannot_succeed() || job.state.is_terminal() || job.phase == Phase::Planning {
@@ -179,7 +188,7 @@ fn check_counters(job: &Job, findings: &mut Violations) {
     findings.expect(
         InvariantId::J10,
         (spans, done) == (counters.spans_total, counters.spans_done),
-        || format!("job {id} has {done} of {spans} spans done and counts otherwise"),
+        || format!("job {id} has {done} of {spans} spans done, but its counter differs"),
     );
     for (member, member_state) in job.members().into_iter().zip(&job.member_states) {
         findings.expect(
@@ -197,7 +206,7 @@ fn check_counters(job: &Job, findings: &mut Violations) {
             && unfinished + unsealed + sealed + written == counters.objects,
         || {
             format!(
-                "job {id} has {} objects, and knows {unfinished} + {unsealed} + {sealed} + {written}",
+                "job {id} has {} objects, but tracks {unfinished} + {unsealed} + {sealed} + {written}",
                 counters.objects
             )
         },
@@ -205,7 +214,7 @@ fn check_counters(job: &Job, findings: &mut Violations) {
     findings.expect(
         InvariantId::J10,
         job.kind() == JobKind::Backup || counters.objects == 0,
-        || format!("job {id} is no backup and has objects"),
+        || format!("job {id} is not a backup but has objects"),
     );
 }
 
@@ -213,7 +222,7 @@ pub(super) fn check_requests(ledger: &Ledger, findings: &mut Violations) {
     for (key, id) in &ledger.requests {
         let own = ledger.job(*id).and_then(Job::request);
         findings.expect(InvariantId::J8, own == Some(key), || {
-            format!("request key {key} stands for job {id}, which does not know it")
+            format!("request key {key} maps to job {id}, which does not have that key")
         });
     }
     for job in ledger.jobs() {
@@ -222,7 +231,7 @@ pub(super) fn check_requests(ledger: &Ledger, findings: &mut Violations) {
             .as_ref()
             .is_none_or(|key| ledger.requests.get(key) == Some(&job.id));
         findings.expect(InvariantId::J8, known, || {
-            format!("job {} has a request key that stands for another", job.id)
+            format!("job {} has a request key that maps to another job", job.id)
         });
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn check_job(ledger: &Ledger, job: &Job, findings: &mut Violations) {
         findings.expect(
             InvariantId::K1,
             worker.is_some_and(|(_, worker)| worker.leases.contains(&task)),
-            || format!("task {task} is leased to a worker that does not know it"),
+            || format!("task {task} is leased to a worker that does not list it"),
         );
         findings.expect(
             InvariantId::J3,
@@ -51,7 +51,7 @@ pub(super) fn check_job(ledger: &Ledger, job: &Job, findings: &mut Violations) {
                     .segments
                     .iter()
                     .map(|segment| segment.ready_slots().collect::<Vec<_>>())),
-        || format!("job {id} knows other leased or ready tasks than it has"),
+        || format!("the index of leased or ready tasks of job {id} does not match its tasks"),
     );
     let is_read = job.tasks.segments.iter().all(Segment::is_read);
     let mut active = job.tasks.segments.iter().flat_map(|segment| {
@@ -95,7 +95,7 @@ pub(super) fn check_workers(ledger: &Ledger, findings: &mut Violations) {
             findings.expect(
                 InvariantId::K1,
                 lease.is_some_and(|lease| lease.worker == *id),
-                || format!("worker {id} is believed to hold task {task}"),
+                || format!("worker {id} wrongly lists task {task}"),
             );
         }
     }
@@ -109,7 +109,7 @@ pub(super) fn check_workers(ledger: &Ledger, findings: &mut Violations) {
             ledger
                 .worker(id)
                 .is_some_and(|worker| worker.lingering == *count),
-            || format!("worker {id} has {count} revoked leases and counts otherwise"),
+            || format!("worker {id} has {count} revoked leases, but its counter differs"),
         );
     }
 }

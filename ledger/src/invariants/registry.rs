@@ -92,8 +92,10 @@ impl InvariantId {
     #[must_use]
     pub fn sentence(self) -> &'static str {
         match self {
-            Self::J1 => "only legal job transitions happen, and terminal states absorb",
-            Self::J2 => "the spans of a relation tile it from the open start to the open end",
+            Self::J1 => "only legal job transitions happen, and terminal states are final",
+            Self::J2 => {
+                "the spans of a relation cover it exactly, from the open start to the open end"
+            }
             Self::J3 => "a task has at most one current lease, and its epochs strictly increase",
             Self::J4 => "checkpoints chain, and progress never goes back",
             Self::J5 => "a finished span's last checkpoint reaches its end",
@@ -101,7 +103,7 @@ impl InvariantId {
             Self::J7 => "nothing reported under a stale epoch is accepted",
             Self::J8 => "the same request key never makes two jobs",
             Self::J9 => {
-                "a job that is pending, paused or terminal has no lease, and while paused none that lingers"
+                "a pending, paused or terminal job has no lease, and no worker still works on a paused job"
             }
             Self::J10 => "a job's counters equal what its tasks and its file list add up to",
             Self::J11 => "a settling span is leased only when all other spans of the job are done",
@@ -109,24 +111,24 @@ impl InvariantId {
                 "a backup whose layer exists has succeeded, unless it was cancelled or had failed before"
             }
             Self::J13 => {
-                "no job fails only because somebody was away, slow or full for less than its limit"
+                "no job fails only because a party was unreachable, slow or full for less than the job's limit"
             }
             Self::C4 => "chains are contiguous: each layer starts where its parent ended",
             Self::B1 => "a worker never holds more tasks than it has slots",
-            Self::B2 => "the lists that a job keeps for show stay within their bounds",
+            Self::B2 => "the lists that a job keeps for display stay within their limits",
             Self::H1 => "a backup that is not terminal has its hold, at the position it reads from",
             Self::H2 => "a hold is released only when its job is terminal, and then on some member",
             Self::H3 => {
-                "the hold of a chain never goes beyond the end of its newest layer, from which the next one reads on"
+                "a chain's hold never advances beyond the end of its newest layer, where the next layer starts"
             }
-            Self::S1 => "a run of a schedule is at most one job, and a run never comes due again",
+            Self::S1 => "each scheduled run creates at most one job, and comes due only once",
             Self::S2 => {
-                "a schedule of incrementals has its fulls' schedule, and none runs while it is paused or waits"
+                "every incremental schedule has a full schedule, and no schedule runs while paused or waiting"
             }
             Self::S3 => {
-                "how long chains are kept is said for schedules of fulls, whose expiries remove chains of a collection one at a time"
+                "only full schedules have retention, and their expiries run one at a time in each collection"
             }
-            Self::K1 => "what is computed from the state equals the state",
+            Self::K1 => "derived data matches the state",
             Self::A1 => "no role, token or allowed store outlives its user or its source",
         }
     }

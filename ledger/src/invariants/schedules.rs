@@ -15,7 +15,7 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
         if let Some(run) = job.scheduled {
             findings.expect(InvariantId::S1, runs.insert(run), || {
                 format!(
-                    "job {} is another run of schedule {} at {}",
+                    "job {} duplicates the run of schedule {} at {}",
                     job.id, run.schedule, run.due
                 )
             });
@@ -28,12 +28,12 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
             _ => true,
         };
         findings.expect(InvariantId::S1, is_later, || {
-            format!("schedule {id} runs again at a time at which it ran")
+            format!("schedule {id} is due again at a time at which it already ran")
         });
         findings.expect(
             InvariantId::S2,
             record.is_active() || record.next_run.is_none(),
-            || format!("schedule {id} does not run, and has a next time"),
+            || format!("schedule {id} is not active, but has a next run"),
         );
         let versions: Vec<u32> = (record.former_keys.iter().map(|it| it.version)).collect();
         let are_former = versions.first().is_none_or(|it| *it < record.keys_version)
@@ -41,7 +41,7 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
             && versions.len() <= MAX_FORMER_KEYS
             && (versions.is_empty() || record.layer == ScheduledLayer::Incremental);
         findings.expect(InvariantId::S2, are_former, || {
-            format!("schedule {id} keeps keys that no chain of it was begun with: {versions:?}")
+            format!("schedule {id} keeps keys that none of its chains uses: {versions:?}")
         });
         let partner = record.partner.and_then(|id| ledger.schedules.get(&id));
         let is_mutual = match (record.partner, partner) {
@@ -55,7 +55,7 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
             (Some(_), None) => false,
         };
         findings.expect(InvariantId::S2, is_mutual, || {
-            format!("schedule {id} and its partner do not belong together")
+            format!("schedule {id} and its partner do not match")
         });
     }
 }
@@ -71,7 +71,7 @@ fn check_keeps(ledger: &Ledger, findings: &mut Violations) {
         };
         let holds = is_of_fulls && is_new && !record.keep.is_forever();
         findings.expect(InvariantId::S3, holds, || {
-            format!("what is said of how long chains of schedule {id} are kept makes no sense")
+            format!("the retention rule of schedule {id} is invalid")
         });
     }
     let mut collections = BTreeSet::new();

@@ -67,7 +67,7 @@ impl Witness {
             findings.expect(
                 InvariantId::J8,
                 now == Some(*id) || after.job(*id).is_none(),
-                || format!("request key {key} stood for job {id} and now for {now:?}"),
+                || format!("request key {key} mapped to job {id}, and now maps to {now:?}"),
             );
         }
         if let (Action::Reports { reports }, Outcome::Reports(outcomes)) = (action, outcome) {
@@ -129,7 +129,7 @@ impl Witness {
             let view = after.task(task);
             if let Some(TaskKind::Span { frontier: now, .. }) = view.map(|view| view.kind) {
                 findings.expect(InvariantId::J4, now == frontier, || {
-                    format!("the frontier of task {task} is not where its checkpoints led")
+                    format!("the frontier of task {task} does not match its checkpoints")
                 });
             }
         }

@@ -91,7 +91,7 @@ impl Tag {
         (Self::Schedules, "schedules"),
         (Self::Users, "users"),
         (Self::Findings, "findings"),
-        (Self::Keeps, "how long chains are kept"),
+        (Self::Keeps, "retention rules"),
         (Self::FormerHolds, "holds on former servers"),
         (Self::Grants, "roles"),
         (Self::Tokens, "tokens"),

@@ -93,11 +93,11 @@ impl<R: Read> SectionReader<R> {
         self.fill(&mut magic, "header")?;
         self.fill(&mut version, "header")?;
         if &magic != MAGIC {
-            return Err(corrupted("the bytes are no ledger snapshot"));
+            return Err(corrupted("the data is not a ledger snapshot"));
         }
         match u16::from_le_bytes(version) {
             known @ 1..=SNAPSHOT_VERSION => Ok(known),
-            0 => Err(corrupted("the ledger snapshot has no known version")),
+            0 => Err(corrupted("the ledger snapshot has an unknown version")),
             newer => Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
@@ -115,7 +115,7 @@ impl<R: Read> SectionReader<R> {
         let number = self.next;
         let Some(tag) = Tag::from_byte(byte) else {
             return Err(corrupted(format!(
-                "section {number} of the ledger snapshot is of no known kind ({byte})"
+                "section {number} of the ledger snapshot has an unknown kind ({byte})"
             )));
         };
         let mut length = [0; 8];
@@ -157,7 +157,7 @@ impl<R: Read> SectionReader<R> {
         let mut rest = [0; 1];
         match self.input.read(&mut rest) {
             Ok(0) => Ok(()),
-            Ok(_) => Err(corrupted("the ledger snapshot goes on after its end")),
+            Ok(_) => Err(corrupted("the ledger snapshot has data after its end")),
             Err(error) => Err(self.failed(&error, "end")),
         }
     }

@@ -105,7 +105,7 @@ fn the_rules_of_a_chain() {
     });
     let mut foreign = incremental(&base, &["eu"], 20);
     foreign.source = "other".parse().expect("a name");
-    cases.push((foreign, ErrorCode::ChainRule, "is of source app"));
+    cases.push((foreign, ErrorCode::ChainRule, "belongs to source app"));
     for (spec, code, words) in cases {
         let (found, message) = refusal(&mut world, JobSpec::Backup(spec));
         assert_eq!(found, code, "{message}");
@@ -133,7 +133,7 @@ fn there_is_a_bound_on_jobs() {
     world.submit(specs::verify());
     let (code, message) = refusal(&mut world, specs::verify());
     assert_eq!(code, ErrorCode::ResourceExhausted);
-    assert!(message.contains("no more than 1"), "{message}");
+    assert!(message.contains("the limit is 1"), "{message}");
     world.run_to_end();
     world.submit(specs::verify());
 }

@@ -107,12 +107,12 @@ fn only_known_layers_of_one_line_are_merged() {
         (
             |spec| merged(spec)[1].1 = Digest::of(b"another"),
             ErrorCode::FailedPrecondition,
-            "does not know the layer",
+            "has no record of it",
         ),
         (
             |spec| spec.parent.as_mut().expect("a parent").manifest = Digest::of(b"another"),
             ErrorCode::FailedPrecondition,
-            "does not know the layer",
+            "has no record of it",
         ),
         (
             |spec| spec.end = specs::hlc(41),

@@ -1,6 +1,6 @@
 //! The chain digest: level 0 computes it as released, and later levels ignore the text of refusals.
 
-use holdfast_ledger::{Action, Outcome, encode_command, encode_outcome};
+use holdfast_ledger::{Action, Outcome, Setting, encode_command, encode_outcome};
 use holdfast_types::{
     AsOf, ControlVerb, Digest, ErrorCode, Fault, JobSpec, ScheduleId, ScheduleVerb, Timestamp,
 };
@@ -9,8 +9,9 @@ use crate::specs;
 use crate::world::World;
 
 /// Applies a refused action inside a batch. Asserts that the digest is that of a level 0
-/// coordinator whose message is `released`, and that the user gets another message and a hint.
-fn assert_hashed_as(world: &mut World, action: Action, released: &str) {
+/// coordinator that words the refusal as `released` and `hint`, and that the user gets another
+/// wording, with a hint.
+fn assert_hashed_as(world: &mut World, action: Action, released: &str, hint: &str) {
     let before = world.ledger.chain_digest();
     let outcome = world.apply(Action::Batch(vec![action]));
     let Outcome::Batch(parts) = &outcome else {
@@ -19,12 +20,10 @@ fn assert_hashed_as(world: &mut World, action: Action, released: &str) {
     let [Outcome::Refused(fault)] = parts.as_slice() else {
         panic!("{outcome:?}");
     };
-    assert_ne!(fault.message, released);
+    let released = Fault::new(fault.code, released).hint(hint);
+    assert_ne!(*fault, released);
     assert!(fault.hint.is_some(), "{fault}");
-    let outcome = Outcome::Batch(vec![Outcome::Refused(Fault {
-        message: released.to_owned(),
-        ..fault.clone()
-    })]);
+    let outcome = Outcome::Batch(vec![Outcome::Refused(released)]);
     let (position, command) = world.log.last().expect("a command");
     let bytes = postcard::to_extend(&(position, command, outcome), before.0.to_vec());
     let expected = Digest::of(&bytes.expect("positional"));
@@ -55,7 +54,8 @@ fn reworded_refusals_keep_the_digest_of_level_0() {
         (Action::FailJob { job, fault }, "does not allow Fail"),
     ] {
         let released = format!("job {job}: job with status succeeded {end}");
-        assert_hashed_as(&mut world, action, &released);
+        let hint = "the job is over: submit it again if it is still wanted";
+        assert_hashed_as(&mut world, action, &released, hint);
     }
 
     let full = world
@@ -71,7 +71,7 @@ fn reworded_refusals_keep_the_digest_of_level_0() {
         AsOf::from(specs::hlc(9)),
         AsOf::from(full.end)
     );
-    assert_hashed_as(&mut world, action, &released);
+    assert_hashed_as(&mut world, action, &released, "back up as of a later time");
 
     world.done(Action::CreateSchedule {
         schedule: Box::new(specs::schedule(7, None, Timestamp::from_millis(5_000))),
@@ -83,7 +83,25 @@ fn reworded_refusals_keep_the_digest_of_level_0() {
     };
     world.done(control(ScheduleVerb::Pause));
     let released = "cannot execute a paused schedule; schedule 7 is paused";
-    assert_hashed_as(&mut world, control(ScheduleVerb::RunNow), released);
+    let hint = "resume it first: holdfast schedule resume 7";
+    assert_hashed_as(&mut world, control(ScheduleVerb::RunNow), released, hint);
+}
+
+#[test]
+fn a_reworded_hint_keeps_the_digest_of_level_0() {
+    let action = Action::SetSetting {
+        name: Setting::MaxJobs.to_string(),
+        value: 0,
+    };
+    let range = Setting::MaxJobs.range();
+    let hint = format!(
+        "it takes {} to {}, and is {} by default",
+        range.start(),
+        range.end(),
+        Setting::MaxJobs.default_value()
+    );
+    let released = "0 is out of range for the setting max_jobs";
+    assert_hashed_as(&mut World::new(), action, released, &hint);
 }
 
 #[test]

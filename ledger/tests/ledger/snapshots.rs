@@ -78,7 +78,7 @@ fn assert_damage_is_noticed(bytes: Vec<u8>) {
     let mut longer = bytes;
     longer.push(0);
     let fault = Ledger::read_snapshot(longer.as_slice()).expect_err("too long");
-    assert!(fault.message.contains("goes on"), "{fault}");
+    assert!(fault.message.contains("data after its end"), "{fault}");
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub(super) fn explain(error: &Error, peer: &str, options: &TlsOptions) -> Fault 
     };
     let refused = |message: String| Fault::new(ErrorCode::Unauthenticated, message);
     match error {
-        error if is_not_tls(error) => refused(format!("{peer} does not speak TLS"))
+        error if is_not_tls(error) => refused(format!("{peer} does not support TLS"))
             .hint("upgrade it if it runs release 0.1.0; start an mvcc member with --key-file"),
         error if is_foreign(error) => {
             let message = format!(

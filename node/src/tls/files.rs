@@ -14,7 +14,8 @@ use super::info::CertificateInfo;
 use super::{NODE_USER, TlsOptions};
 
 /// What messages call [`TlsOptions::ca_pem`].
-pub(super) const GIVEN_AUTHORITY: &str = "the authority of this command or its login";
+pub(super) const GIVEN_AUTHORITY: &str =
+    "the certificate authority given to this command or stored by its login";
 
 /// The content of the files that [`TlsOptions`] names.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -56,7 +56,7 @@ pub fn client_identity(connection: &ServerConnection) -> Identity {
 /// it is verified: the caller must compare its fingerprint before trusting it.
 ///
 /// # Errors
-/// The server cannot be reached, does not speak TLS, or presents no authority.
+/// The server cannot be reached, does not support TLS, or presents no authority.
 pub async fn presented_authority(
     env: &Env,
     address: &str,

@@ -83,7 +83,7 @@ async fn plaintext_is_used_only_while_it_is_allowed() {
     let error = connection.socket.write_all(b"x").await.expect_err("closed");
     assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
     let fault = meet(&*client, &*env.net).await.expect_err("no fallback");
-    assert!(fault.message.contains("does not speak TLS"), "{fault}");
+    assert!(fault.message.contains("does not support TLS"), "{fault}");
 }
 
 #[tokio::test]

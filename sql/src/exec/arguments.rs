@@ -30,7 +30,7 @@ impl Execution<'_> {
                 Value::Text(text) => Ok(text),
                 Value::Int(number) => Ok(number.to_string()),
                 Value::Bool(value) => Ok(value.to_string()),
-                _ => Err(wrong_type(*number, "a text")),
+                _ => Err(wrong_type(*number, "a string")),
             },
         }
     }
@@ -198,7 +198,7 @@ impl Execution<'_> {
         u64::try_from(number).map_err(|_| {
             SqlError::new(
                 state::INVALID_PARAMETER_VALUE,
-                format!("{what} must not be negative, and {number} is"),
+                format!("{what} must not be negative, but is {number}"),
             )
         })
     }

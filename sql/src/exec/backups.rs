@@ -46,9 +46,9 @@ impl Execution<'_> {
         if show.has_revision_start && !by_id {
             let error = SqlError::new(
                 state::INVALID_PARAMETER_VALUE,
-                "REVISION START TIME is of single backups, and chains are listed",
+                "REVISION START TIME applies to individual backups, but this statement lists chains",
             );
-            return Err(error.hint("write WITH INDEX, REVISION START TIME, or SET use_backups_with_ids = on, to list single backups"));
+            return Err(error.hint("write WITH INDEX, REVISION START TIME, or SET use_backups_with_ids = on, to list individual backups"));
         }
         let between = TimeBounds {
             newer: self.bound("NEWER THAN", show.newer_than.as_ref())?,
@@ -109,7 +109,7 @@ impl Execution<'_> {
         if more > 0 {
             list.truncate(MAX_LISTED_BACKUPS);
             let text = format!("{more} older backups are not listed");
-            let hint = "bound the list with NEWER THAN and OLDER THAN to see all of a time";
+            let hint = "use NEWER THAN and OLDER THAN to list all backups of a shorter period";
             self.notice(text, Some(hint)).await;
         }
     }
@@ -150,7 +150,7 @@ impl Execution<'_> {
         let options = &show.options;
         if show.detail == BackupDetail::Ranges {
             return Err(SqlError::meaningless(
-                "SHOW BACKUP RANGES: a layer covers each of its tables whole",
+                "SHOW BACKUP RANGES: a layer always covers whole tables",
             )
             .hint(
                 "SHOW BACKUP lists the tables, and SHOW BACKUP FILES which keys each file holds",
@@ -197,7 +197,7 @@ impl Execution<'_> {
         }
         for log in &shown.logs {
             let places = log.places.join(", ");
-            self.notice(format!("restorable of {}: {places}", log.member), None)
+            self.notice(format!("restorable LSNs of {}: {places}", log.member), None)
                 .await;
         }
         Ok(contents(&shown, columns, &definitions, rows))

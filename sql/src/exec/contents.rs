@@ -78,7 +78,7 @@ impl Execution<'_> {
             let left_out = definitions.read(&member.name, &member.report);
             if let 1.. = left_out {
                 let cut = format!(
-                    "{left_out} more definitions of member {} do not fit into one answer",
+                    "{left_out} more definitions of member {} do not fit into one response",
                     member.name
                 );
                 self.notice(cut, None).await;

@@ -196,7 +196,7 @@ impl Execution<'_> {
         for member in answer.members {
             lines.push(format!("member: {}", member.name));
             if let Some(fault) = member.fault {
-                lines.push(format!("  could not be looked at: {}", fault.message));
+                lines.push(format!("  could not be checked: {}", fault.message));
                 continue;
             }
             let report: serde_json::Value =
@@ -250,9 +250,9 @@ impl Execution<'_> {
         let read = chain.layers.iter().filter(|layer| layer.is_read);
         let merged: Vec<&v1::Layer> = read.skip(1).collect();
         lines.push(match merged.len() {
-            ..2 => "merged: nothing, for a restore reads one layer beside the full at the most"
+            ..2 => "merged: nothing, because a restore already reads at most one layer after the full backup"
                 .to_owned(),
-            count => format!("merged: {count} layers into one, which ends where the last does"),
+            count => format!("merged: {count} layers into one, with the same end as the last"),
         });
         if merged.len() > 1 {
             lines.extend(merged.into_iter().map(layer_line));
@@ -289,12 +289,15 @@ impl Execution<'_> {
         };
         let planned = self.api().create_schedule(request).await?;
         if planned.existed {
-            lines.push("nothing: there is a schedule of that label".to_owned());
+            lines.push("nothing: a schedule with that label already exists".to_owned());
         }
         for schedule in planned.schedules {
             let kind = schedule.backup_type.to_lowercase();
             lines.push(match schedule.next_run.as_str() {
-                "" => format!("{kind}: '{}', when there is a full", schedule.recurrence),
+                "" => format!(
+                    "{kind}: '{}', once a full backup exists",
+                    schedule.recurrence
+                ),
                 next => format!("{kind}: '{}', first at {next}", schedule.recurrence),
             });
         }
@@ -315,7 +318,7 @@ fn layer_line(layer: &v1::Layer) -> String {
 fn describe_member_check(member: &v1::CheckedMember, named: &[String], lines: &mut Vec<String>) {
     if let Some(fault) = &member.fault {
         lines.push(format!(
-            "member {} could not be looked at: {}",
+            "member {} could not be checked: {}",
             member.name, fault.message
         ));
         return;

@@ -194,7 +194,7 @@ impl ControlApi for FakeCluster {
                 chain(
                     "2026/11/24-190800.00",
                     false,
-                    "it is the newest that can be restored",
+                    "it is the newest restorable chain",
                 ),
             ],
         })

@@ -131,7 +131,7 @@ impl Execution<'_> {
                 Err(fault) => {
                     let mut error = SqlError::from(fault);
                     if count > 0 {
-                        error = error.detail(format!("{count} jobs before it were changed"));
+                        error = error.detail(format!("{count} jobs were changed before the error"));
                     }
                     return Err(error);
                 }

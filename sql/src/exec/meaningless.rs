@@ -11,7 +11,7 @@ pub(super) fn refusal(statement: &Statement) -> Option<SqlError> {
             "ALTER JOB … OWNER TO: a job belongs to whoever submitted it, and roles decide who may control it"
         }
         Statement::ShowJobs(show) if show.options.has("resolved timestamp") => {
-            "option resolved timestamp: it is told of changefeeds, and there are none here"
+            "option resolved timestamp: it applies to changefeeds, which Holdfast does not have"
         }
         _ => return None,
     };

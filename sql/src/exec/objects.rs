@@ -76,7 +76,7 @@ impl Execution<'_> {
             Some(streams) => Some(u32::try_from(streams).map_err(|_| {
                 SqlError::new(
                     state::INVALID_PARAMETER_VALUE,
-                    format!("option streams: {streams} are too many"),
+                    format!("option streams: {streams} is too large"),
                 )
             })?),
         };
@@ -294,7 +294,7 @@ impl Execution<'_> {
                 );
                 return Err(match nearest(name, settings.keys().map(String::as_str)) {
                     Some(meant) => error.hint(format!("did you mean {meant}?")),
-                    None => error.hint("SHOW CLUSTER SETTINGS shows all"),
+                    None => error.hint("SHOW CLUSTER SETTINGS lists all settings"),
                 });
             }
         }
@@ -340,7 +340,7 @@ pub(super) fn bytes(option: &str, text: &str) -> Result<u64, SqlError> {
             SqlError::new(
                 state::INVALID_PARAMETER_VALUE,
                 format!(
-                    "option {option}: \"{}\" is no number, and no size such as 64MiB",
+                    "option {option}: \"{}\" is not a number or a size such as 64MiB",
                     text.escape_debug()
                 ),
             )

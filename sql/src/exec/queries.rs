@@ -113,7 +113,7 @@ fn id_of(value: Value) -> Result<u64, SqlError> {
     u64::try_from(id).map_err(|_| {
         SqlError::new(
             state::INVALID_PARAMETER_VALUE,
-            format!("{id} is no id: ids are not negative"),
+            format!("{id} is not an id: ids cannot be negative"),
         )
     })
 }

@@ -116,10 +116,10 @@ fn read_count(text: &str) -> Result<u32, SqlError> {
         SqlError::new(
             state::INVALID_PARAMETER_VALUE,
             format!(
-                "keep_fulls: \"{}\" is no number of fulls",
+                "keep_fulls: \"{}\" is not a number of full backups",
                 text.escape_debug()
             ),
         )
-        .hint("write a number such as '8'; '0' takes back what was said")
+        .hint("write a number such as '8'; '0' removes the rule")
     })
 }

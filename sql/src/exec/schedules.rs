@@ -194,7 +194,7 @@ impl Execution<'_> {
                 return id.parse().map_err(|_| {
                     SqlError::new(
                         state::INVALID_PARAMETER_VALUE,
-                        format!("{id} is no id of a schedule"),
+                        format!("{id} is not a schedule id"),
                     )
                 });
             }
@@ -240,7 +240,7 @@ impl Execution<'_> {
     ) -> Result<(Option<bool>, Option<v1::EncryptionKeys>), SqlError> {
         if options.given.is_empty() {
             return Err(SqlError::meaningless(
-                "SET WITH detached = FALSE: nobody waits for the backups of a schedule",
+                "SET WITH detached = FALSE: scheduled backups always run detached",
             ));
         }
         let changeable = ["revision_history", "encryption_passphrase", "kms"];
@@ -249,7 +249,7 @@ impl Execution<'_> {
         let other = given.find(|name| !changeable.contains(name) && !shared.contains(name));
         if let Some(name) = other {
             return Err(SqlError::unsupported(format_args!(
-                "SET WITH {name}: a schedule's revision_history, execution locality, encryption_passphrase, kms, {} can be changed",
+                "SET WITH {name}: a schedule allows changes only to revision_history, execution locality, encryption_passphrase, kms, {}",
                 shared.join(", ")
             )));
         }
@@ -263,7 +263,7 @@ impl Execution<'_> {
                 state::INVALID_PARAMETER_VALUE,
                 "the passphrase is empty",
             )
-            .hint("a schedule whose backups are not to be encrypted any more is dropped, and made again without keys"));
+            .hint("to stop encrypting a schedule's backups, drop the schedule and create it again without keys"));
         }
         Ok((history, keys))
     }
@@ -311,7 +311,7 @@ impl Execution<'_> {
             state::UNDEFINED_OBJECT,
             format!("schedule {id} does not exist"),
         )
-        .hint("SHOW SCHEDULES shows all"))
+        .hint("SHOW SCHEDULES lists all schedules"))
     }
 
     pub(super) async fn show_create_schedules(
@@ -344,7 +344,7 @@ impl Execution<'_> {
             ScheduleVerb::Drop => "drop",
             ScheduleVerb::Execute => {
                 return Err(SqlError::meaningless(
-                    "backup schedules are run by ALTER BACKUP SCHEDULE … EXECUTE IMMEDIATELY",
+                    "to run a backup schedule now, use ALTER BACKUP SCHEDULE … EXECUTE IMMEDIATELY",
                 ));
             }
         };
@@ -372,7 +372,8 @@ impl Execution<'_> {
                 Err(fault) => {
                     let mut error = SqlError::from(fault);
                     if count > 0 {
-                        error = error.detail(format!("{count} schedules before it were changed"));
+                        error = error
+                            .detail(format!("{count} schedules were changed before the error"));
                     }
                     return Err(error);
                 }

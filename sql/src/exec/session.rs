@@ -159,12 +159,12 @@ impl SqlSession {
                 Some(zone) => self.zone = zone,
                 None => {
                     return refuse(
-                        "is a name such as 'Europe/Berlin'; this machine knows those of its package tzdata",
+                        "must be a name such as 'Europe/Berlin', from this machine's tzdata package",
                     );
                 }
             },
             "use_backups_with_ids" if !is_off(value) && !is_on(value) => {
-                return refuse("is on or off");
+                return refuse("must be on or off");
             }
             "database" => {
                 value.clone_into(&mut self.database);
@@ -172,7 +172,7 @@ impl SqlSession {
                 self.databases.insert(0, value.to_owned());
             }
             "statement_timeout" if is_no_timeout(value) => {
-                return refuse("is a number of milliseconds, or a time such as '5min'");
+                return refuse("must be a number of milliseconds, or a duration such as '5min'");
             }
             _ => {}
         }
@@ -217,7 +217,7 @@ impl SqlSession {
         );
         Err(match nearest(name, VARIABLES) {
             Some(meant) => error.hint(format!("did you mean {meant}?")),
-            None => error.hint("settings of the cluster are shown by SHOW CLUSTER SETTINGS"),
+            None => error.hint("SHOW CLUSTER SETTINGS lists the cluster's settings"),
         })
     }
 

@@ -20,8 +20,8 @@ impl Execution<'_> {
         let request = self.backup_request(backup).await?;
         if request.revision_history && backup.into == IntoClause::Full {
             self.notice(
-                "a full backup holds its end alone, whatever revision_history says",
-                Some("history is in the incrementals that are taken WITH revision_history"),
+                "a full backup contains only the state at its end, even with revision_history",
+                Some("only incrementals taken WITH revision_history contain history"),
             )
             .await;
         }
@@ -132,7 +132,7 @@ impl Execution<'_> {
             options,
             &[(
                 "skip_missing_udfs",
-                "functions come with the tables that need them, and where one cannot, it has to be made before",
+                "functions are restored with the tables that need them; if one cannot be restored, create it first",
             )],
         )?;
         // `skip_missing_views` and `skip_localities_check` request what always happens. Views are
@@ -316,7 +316,7 @@ impl Execution<'_> {
         let names: Vec<String> = sources.iter().map(|source| source.name.clone()).collect();
         match (sources.pop(), sources.is_empty()) {
             (Some(only), true) => {
-                let message = format!("the source is {}, the only one there is", only.name);
+                let message = format!("using source {}, the only registered source", only.name);
                 self.notice(message, None).await;
                 Ok(only)
             }
@@ -327,10 +327,10 @@ impl Execution<'_> {
             .hint("register one with CREATE SOURCE")),
             (Some(_), false) => Err(SqlError::new(
                 state::UNDEFINED_OBJECT,
-                format!("the statement names no source, and \"{database}\", which this session is connected to, is none"),
+                format!("the statement names no source, and this session's database \"{database}\" is not a source"),
             )
             .hint(format!(
-                "write OF SOURCE with one of {}, or connect to it as to a database",
+                "write OF SOURCE with one of {}, or use the source's name as the database when you connect",
                 names.join(", ")
             ))),
         }
@@ -374,7 +374,7 @@ pub(super) fn find_source(sources: Vec<v1::Source>, name: &str) -> Result<v1::So
         );
         match names.as_slice() {
             [] => error.hint("register it with CREATE SOURCE"),
-            names => error.hint(format!("there are {}", names.join(", "))),
+            names => error.hint(format!("the sources are {}", names.join(", "))),
         }
     })
 }
@@ -385,7 +385,7 @@ fn refuse_meaningless(options: &Options) -> Result<(), SqlError> {
         ("remove_regions", "databases have no regions"),
         (
             "unsafe_restore_incompatible_version",
-            "every version of the format is read, and what a newer one has added cannot be",
+            "this release reads every format version up to its own, and cannot read a newer one",
         ),
     ];
     match refused.iter().find(|(name, _)| options.has(name)) {
@@ -422,7 +422,7 @@ pub(super) fn check_single_encryption(options: &Options) -> Result<(), SqlError>
     if options.has("kms") && options.has("encryption_passphrase") {
         return Err(SqlError::new(
             state::INVALID_PARAMETER_VALUE,
-            "encryption_passphrase and kms exclude each other: give one of them",
+            "encryption_passphrase and kms cannot be used together: give one of them",
         ));
     }
     Ok(())

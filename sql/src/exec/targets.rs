@@ -42,7 +42,7 @@ pub(super) fn wire_target(
     match targets {
         Targets::All => Ok(v1::Target::default()),
         Targets::SystemUsers => Err(SqlError::unsupported(
-            "RESTORE SYSTEM USERS: a restore of databases brings the roles' grants along",
+            "RESTORE SYSTEM USERS: restoring databases also restores the roles' grants",
         )),
         Targets::Databases(names) => Ok(v1::Target {
             databases: names.clone(),
@@ -87,10 +87,10 @@ fn table(pattern: &TablePattern, naming: Naming) -> Result<String, SqlError> {
         return match parts.as_slice() {
             [] => Err(SqlError::new(
                 state::INVALID_NAME,
-                "* stands for the tables of a database, and none is named",
+                "* means all tables of a database, but no database is named",
             )
             .hint(
-                "write database.*, or USE database before; without a target it is the whole source",
+                "write database.*, or run USE database first; omit the target to cover the whole source",
             )),
             [database] => Ok(format!("{database}.*")),
             [database, schema, ..] => Ok(format!("{database}.{schema}.*")),
@@ -104,7 +104,7 @@ fn table(pattern: &TablePattern, naming: Naming) -> Result<String, SqlError> {
                 parts.join(".")
             ),
         )
-        .hint("write database.table, or USE database before")),
+        .hint("write database.table, or run USE database first")),
         (Naming::Database, [database, table]) => Ok(format!("{database}.{table}")),
         (Naming::Database, [database, PUBLIC, table]) => Ok(format!("{database}.{table}")),
         (Naming::Schema, [database, table]) => Ok(format!("{database}.{PUBLIC}.{table}")),
@@ -125,7 +125,7 @@ pub(super) fn new_table_name(targets: &Targets) -> Result<String, SqlError> {
         (None, _) => Ok(String::new()),
         (Some(name), 1) => Ok(name),
         (Some(_), _) => Err(SqlError::unsupported(
-            "a new name for one of several tables: restore it by a statement of its own",
+            "renaming one of several tables: restore it in a separate statement",
         )),
     }
 }

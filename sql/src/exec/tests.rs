@@ -271,7 +271,7 @@ async fn a_cancelled_wait_leaves_the_job_running_and_says_so() {
     assert_eq!(error.state, "57014");
     assert_eq!(
         error.detail.as_deref(),
-        Some("job 7 goes on in the background")
+        Some("job 7 continues in the background")
     );
     assert!(error.hint.unwrap_or_default().contains("CANCEL JOB 7"));
     // The job was not cancelled.
@@ -307,7 +307,7 @@ async fn the_source_is_the_named_one_the_sessions_or_the_only_one() {
     let scene = Scene::new(cluster);
     let (answer, notices) = scene.run_with("BACKUP INTO 'u'", &[]).await;
     assert!(answer.is_ok());
-    assert_eq!(notices, ["the source is only, the only one there is"]);
+    assert_eq!(notices, ["using source only, the only registered source"]);
     let sql = "BACKUP INTO 'u' AS OF SYSTEM TIME '2026-11-23 19:08'";
     let (_, notices) = scene.run_with(sql, &[]).await;
     let last = notices.last().map(String::as_str);
@@ -357,7 +357,7 @@ async fn bad_options_are_refused_before_there_is_a_job() {
         (
             "BACKUP INTO 'u' WITH kms = 'k', encryption_passphrase = 'p'",
             "22023",
-            "exclude each other",
+            "cannot be used together",
         ),
         (
             "RESTORE DATABASE a FROM LATEST IN 'u' WITH into_db = 'b'",

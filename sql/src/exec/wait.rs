@@ -26,9 +26,9 @@ fn is_over(job: &Job) -> bool {
 /// Adds a note to the error that the job continues in the background.
 fn note_job_continues(job: u64, error: SqlError) -> SqlError {
     error
-        .detail(format!("job {job} goes on in the background"))
+        .detail(format!("job {job} continues in the background"))
         .hint(format!(
-            "look at it with SHOW JOB {job}, wait for it with SHOW JOB WHEN COMPLETE {job}, stop it with CANCEL JOB {job}"
+            "see it with SHOW JOB {job}, wait for it with SHOW JOB WHEN COMPLETE {job}, stop it with CANCEL JOB {job}"
         ))
 }
 
@@ -102,7 +102,7 @@ impl Execution<'_> {
             Ok(job) => job,
             Err(_) => Err(SqlError::new(
                 state::NOT_IN_PREREQUISITE_STATE,
-                "the jobs did not end in time: they go on, so run the statement again to wait longer",
+                "the jobs did not end in time and are still running: run the statement again to wait longer",
             )),
         }
     }
@@ -123,7 +123,7 @@ fn outcome(job: Job) -> Result<Job, SqlError> {
                 format!("job {id} was paused before it completed{why}"),
             )
             .hint(format!(
-                "let it go on with RESUME JOB {id}, and wait for it with SHOW JOB WHEN COMPLETE {id}"
+                "resume it with RESUME JOB {id}, and wait for it with SHOW JOB WHEN COMPLETE {id}"
             )))
         }
         Some(JobState::Canceled) => Err(SqlError::new(

@@ -59,7 +59,7 @@ fn sum(values: &[Value]) -> Result<Value, SqlError> {
             _ => {
                 return Err(SqlError::new(
                     state::DATATYPE_MISMATCH,
-                    "only numbers and intervals have a sum",
+                    "only numbers and intervals can be summed",
                 ));
             }
         };
@@ -77,7 +77,7 @@ fn all(values: &[Value], decided: bool) -> Result<Value, SqlError> {
             _ => {
                 return Err(SqlError::new(
                     state::DATATYPE_MISMATCH,
-                    "bool_and and bool_or take truth values",
+                    "bool_and and bool_or take boolean values",
                 ));
             }
         }

@@ -38,7 +38,7 @@ pub(super) fn unknown_function(name: &str, arguments: usize) -> SqlError {
         return SqlError::new(
             state::GROUPING_ERROR,
             format!(
-                "{name}() cannot stand here, or not with {arguments} arguments: aggregates stand in the list of SELECT and in ORDER BY"
+                "{name}() is not allowed here, or not with {arguments} arguments: aggregates are allowed in the select list and in ORDER BY"
             ),
         );
     }
@@ -48,6 +48,6 @@ pub(super) fn unknown_function(name: &str, arguments: usize) -> SqlError {
     );
     match nearest(name, FUNCTIONS) {
         Some(meant) => error.hint(format!("did you mean {meant}?")),
-        None => error.hint(format!("there are {}", FUNCTIONS.join(", "))),
+        None => error.hint(format!("the sources are {}", FUNCTIONS.join(", "))),
     }
 }

@@ -8,7 +8,7 @@ use crate::rows::Value;
 /// the next character.
 pub(super) fn like(value: &Value, pattern: &Value, ignores_case: bool) -> Result<bool, SqlError> {
     let (Value::Text(text), Value::Text(pattern)) = (value, pattern) else {
-        return Err(mismatch("LIKE compares texts, not a value of type", value));
+        return Err(mismatch("LIKE compares text, not a value of type", value));
     };
     let fold = |text: &str| match ignores_case {
         true => text.to_lowercase(),

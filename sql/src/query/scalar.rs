@@ -216,7 +216,7 @@ fn part(whole: &Value, place: &Value) -> Result<Option<serde_json::Value>, SqlEr
         Value::Text(name) => json.get_mut(name.as_str()),
         other => {
             return Err(mismatch(
-                "a part of a JSON value is named by a text or a number, not by a",
+                "a JSON key or index must be text or a number, not of type",
                 other,
             ));
         }
@@ -437,7 +437,7 @@ fn cast(context: &EvalContext<'_>, value: Value, name: TypeName) -> Result<Value
 
 fn no_cast(kind: ColumnType, value: &Value) -> SqlError {
     mismatch(
-        &format!("a {} cannot be made of type", name_of(kind)),
+        &format!("cannot cast to {} from type", name_of(kind)),
         value,
     )
 }

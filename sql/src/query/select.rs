@@ -214,7 +214,7 @@ impl<'a> Scope<'a> {
         match item.and_then(|item| select.items.get(item)) {
             Some(SelectItem::Expr { expr, .. }) => Ok(expr),
             _ => Err(SqlError::syntax(format!(
-                "position {number} is not in the list of SELECT"
+                "position {number} is not in the select list"
             ))),
         }
     }
@@ -226,7 +226,7 @@ impl<'a> Scope<'a> {
                 SelectItem::All if group.is_aggregated => {
                     return Err(SqlError::new(
                         state::GROUPING_ERROR,
-                        "* cannot stand beside aggregates: name the columns",
+                        "* cannot be combined with aggregates: name the columns",
                     ));
                 }
                 SelectItem::All => {
@@ -315,7 +315,7 @@ impl<'a> Scope<'a> {
                     let place = place.filter(|place| *place < row.len());
                     if place.is_none() {
                         return Err(SqlError::syntax(format!(
-                            "ORDER BY position {number} is not in the list of SELECT"
+                            "ORDER BY position {number} is not in the select list"
                         )));
                     }
                     place

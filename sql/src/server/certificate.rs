@@ -122,14 +122,14 @@ impl Certificate {
         match read(&self.env, self.files.clone(), before.mark).await {
             Ok((_, None)) => before.identity,
             Ok((mark, Some(identity))) => {
-                tracing::info!(file = %self.files.certificate, "the certificate of SQL has changed");
+                tracing::info!(file = %self.files.certificate, "SQL certificate reloaded");
                 let mut known = self.known();
                 known.mark = mark;
                 known.identity = identity.clone();
                 identity
             }
             Err(fault) => {
-                tracing::warn!(%fault, "the certificate of SQL cannot be read again, and the former one is used");
+                tracing::warn!(%fault, "cannot reload the SQL certificate; the previous one stays in use");
                 before.identity
             }
         }
@@ -178,15 +178,13 @@ fn parse(files: &CertificateFiles, certificate: &[u8], key: &[u8]) -> Result<Ide
         CertificateDer::pem_slice_iter(certificate).collect();
     let chain = chain.unwrap_or_default();
     let Some(first) = chain.first() else {
-        return Err(
-            unusable(&files.certificate, "it holds no certificate as PEM")
-                .hint("it begins with -----BEGIN CERTIFICATE-----"),
-        );
+        return Err(unusable(&files.certificate, "it holds no PEM certificate")
+            .hint("a certificate begins with -----BEGIN CERTIFICATE-----"));
     };
     let end_point = end_point(first);
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {
-        unusable(&files.key, "it holds no private key as PEM").hint(
-            "it begins with -----BEGIN PRIVATE KEY-----; one with a password cannot be used: remove it with `openssl pkey`",
+        unusable(&files.key, "it holds no PEM private key").hint(
+            "a key begins with -----BEGIN PRIVATE KEY-----; if it has a password, remove that with `openssl pkey`",
         )
     })?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

@@ -85,7 +85,7 @@ impl Decoder for Codec {
         if length > longest {
             let error = SqlError::new(
                 state::PROGRAM_LIMIT_EXCEEDED,
-                format!("a message may have {longest} bytes at most"),
+                format!("a message may have at most {longest} bytes"),
             );
             return Err(WireError::Broken(match self.is_admitted {
                 true => error.hint("name all tables of a schema together, as database.schema.*, and exclude others by patterns"),

@@ -32,7 +32,7 @@ impl Formats {
             return Err(SqlError::new(
                 state::PROTOCOL_VIOLATION,
                 format!(
-                    "bind message has {} result formats, and the statement gives {columns} columns",
+                    "bind message has {} result formats, but the statement returns {columns} columns",
                     self.0.len()
                 ),
             ));
@@ -146,7 +146,7 @@ fn binary(
         SqlError::new(
             state::DATATYPE_MISMATCH,
             format!(
-                "a value of column \"{}\" is not of the column's type: ask for it as text",
+                "a value of column \"{}\" does not match the column's type: request it in text format",
                 column.name
             ),
         )

@@ -127,7 +127,7 @@ async fn proof(
     }
     let Some(credential) = credential else {
         return Err(refuse("connections are refused: there are no users yet")
-            .hint("make the first one with `holdfast user add NAME`; or start the coordinator with --sql-trust-loopback, to let in everybody who connects from its machine")
+            .hint("create the first one with `holdfast user add NAME`; or start the coordinator with --sql-trust-loopback, to admit everybody who connects from its machine")
             .into());
     };
     let verifier = credential.verifier.clone();

@@ -50,7 +50,7 @@ pub(super) fn read(
     value.ok_or_else(|| {
         SqlError::new(
             state::INVALID_TEXT,
-            format!("parameter ${number} is malformed, or of a type that is not known here (OID {type_id})"),
+            format!("parameter ${number} is malformed, or has an unsupported type (OID {type_id})"),
         )
     })
 }

@@ -59,7 +59,7 @@ fn value(attribute: Option<&str>, name: char) -> Result<&str, ScramError> {
 fn text(message: &[u8]) -> Result<&str, ScramError> {
     match std::str::from_utf8(message) {
         Ok(text) if !text.contains('\0') => Ok(text),
-        _ => Err(broken("it is no text")),
+        _ => Err(broken("it is not valid text")),
     }
 }
 
@@ -91,21 +91,21 @@ impl Exchange {
                         state::INVALID_AUTHORIZATION,
                         "SCRAM channel binding negotiation error",
                     )
-                    .detail("the client can bind the channel and believes that the server cannot, but it can"),
+                    .detail("the client supports channel binding and assumes that the server does not, but the server does"),
                 ));
             }
-            _ => return Err(broken("the channel binding does not fit the mechanism")),
+            _ => return Err(broken("the channel binding does not match the mechanism")),
         }
         if !identity.is_empty() {
             return Err(ScramError::Broken(SqlError::unsupported(
-                "a log-in on behalf of another user",
+                "logging in on behalf of another user",
             )));
         }
         let mut attributes = client_first.split(',');
         let first = attributes.next();
         if first.is_some_and(|text| text.starts_with("m=")) {
             return Err(ScramError::Broken(SqlError::unsupported(
-                "extensions of SCRAM that must be understood",
+                "mandatory SCRAM extensions",
             )));
         }
         value(first, 'n')?;
@@ -113,7 +113,7 @@ impl Exchange {
         let is_legal = (1..=MAX_NONCE).contains(&client_nonce.len())
             && client_nonce.bytes().all(|byte| byte.is_ascii_graphic());
         if !is_legal {
-            return Err(broken("the nonce cannot be used"));
+            return Err(broken("the nonce is invalid"));
         }
         let nonce = format!("{client_nonce}{nonce}");
         let server_first = format!(
@@ -143,16 +143,16 @@ impl Exchange {
             .ok_or_else(|| broken("it has no proof"))?;
         let mut attributes = bare.split(',');
         if value(attributes.next(), 'c')? != self.channel {
-            return Err(broken("the channel is another one"));
+            return Err(broken("the channel binding does not match"));
         }
         if value(attributes.next(), 'r')? != self.nonce {
-            return Err(broken("the nonce is another one"));
+            return Err(broken("the nonce does not match"));
         }
         let proof: [u8; 32] = STANDARD
             .decode(proof)
             .ok()
             .and_then(|proof| proof.try_into().ok())
-            .ok_or_else(|| broken("the proof is none"))?;
+            .ok_or_else(|| broken("the proof is invalid"))?;
         let auth_message = format!("{},{},{bare}", self.client_first, self.server_first);
         let verifier = &self.credential.verifier;
         let signature = sign(&verifier.stored_key, &auth_message);

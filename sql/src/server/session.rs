@@ -459,7 +459,7 @@ impl ClientConnection {
             }
             if error.state == state::QUERY_CANCELED && is_closing {
                 error.message =
-                    "canceling statement because this coordinator shuts down".to_owned();
+                    "canceling statement because this coordinator is shutting down".to_owned();
             }
             SessionError::Sql(error)
         })
@@ -476,8 +476,8 @@ fn sending(tag: &'static str, rows: Rows) -> PendingRows {
 }
 
 fn shutting_down() -> SqlError {
-    SqlError::new(state::ADMIN_SHUTDOWN, "this coordinator shuts down")
-        .hint("jobs go on: connect to another coordinator")
+    SqlError::new(state::ADMIN_SHUTDOWN, "this coordinator is shutting down")
+        .hint("jobs continue: connect to another coordinator")
 }
 
 fn no_portal(name: &str) -> SqlError {
@@ -490,7 +490,7 @@ fn no_portal(name: &str) -> SqlError {
 fn broken_target() -> SqlError {
     SqlError::new(
         state::PROTOCOL_VIOLATION,
-        "neither a statement nor a portal",
+        "expected a statement or a portal",
     )
 }
 

@@ -124,7 +124,7 @@ async fn admit(
 ) -> Result<(SqlSession, Executor, OwnedSemaphorePermit), LoginError> {
     if startup.parameters.contains_key("replication") {
         return Err(SqlError::meaningless(
-            "there is no replication here: this is a coordinator of backups",
+            "a Holdfast coordinator does not accept replication connections",
         )
         .into());
     }

@@ -264,7 +264,7 @@ async fn a_request_to_cancel_ends_the_wait_and_not_the_job() {
     let error = answer.expect_err("cancelled");
     let error = error.as_db_error().expect("of the server");
     assert_eq!(error.code().code(), "57014");
-    assert_eq!(error.detail(), Some("job 7 goes on in the background"));
+    assert_eq!(error.detail(), Some("job 7 continues in the background"));
     // The session survives too. A timeout behaves the same way.
     client
         .batch_execute("SET statement_timeout = '50ms'")
@@ -355,7 +355,7 @@ async fn sessions_end_with_the_server_and_are_told_so() {
     let (answer, ()) = tokio::join!(waiting, closing);
     let error = answer.expect_err("ended");
     let error = error.as_db_error().expect("of the server");
-    assert_eq!(error.detail(), Some("job 7 goes on in the background"));
+    assert_eq!(error.detail(), Some("job 7 continues in the background"));
 }
 
 #[tokio::test]

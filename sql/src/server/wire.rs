@@ -98,7 +98,7 @@ impl Wire {
     ) -> Result<bool, WireError> {
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::clone(&identity.config));
         let accepted = Box::pin(acceptor.accept(clear)).await.map_err(|error| {
-            tracing::debug!(%error, "a TLS handshake for SQL broke off");
+            tracing::debug!(%error, "a TLS handshake for SQL failed");
             WireError::Io
         })?;
         let is_named = accepted.get_ref().1.alpn_protocol() == Some(PROTOCOL);

@@ -213,11 +213,11 @@ pub(crate) static RESTORE: LazyLock<OptionTable> = LazyLock::new(|| OptionTable 
         NO_SECONDARY_TENANTS,
         NoOption {
             name: "virtual_cluster_name",
-            why: "option virtual_cluster_name has no meaning here: there are no virtual clusters; INTO SOURCE says where to restore to",
+            why: "option virtual_cluster_name has no meaning here: there are no virtual clusters; use INTO SOURCE to choose the target",
         },
         NoOption {
             name: "virtual_cluster",
-            why: "option virtual_cluster has no meaning here: there are no virtual clusters; INTO SOURCE says where to restore to",
+            why: "option virtual_cluster has no meaning here: there are no virtual clusters; use INTO SOURCE to choose the target",
         },
         NoOption {
             name: "experimental deferred copy",
@@ -250,11 +250,11 @@ pub(crate) static SHOW_BACKUP: OptionTable = OptionTable {
         NO_LOCATION,
         NoOption {
             name: "encryption_info_dir",
-            why: "option encryption_info_dir was removed: where keys are kept is known from the chain",
+            why: "option encryption_info_dir was removed: the chain determines where its keys are stored",
         },
         NoOption {
             name: "debug_dump_metadata_sst",
-            why: "option debug_dump_metadata_sst has no meaning here: manifests are no SSTs; as_json shows them",
+            why: "option debug_dump_metadata_sst has no meaning here: manifests are not SSTs; as_json shows them",
         },
     ],
 };

@@ -40,7 +40,7 @@ pub(crate) fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
         if statements.len() == MAX_STATEMENTS {
             return Err(SqlError::new(
                 state::PROGRAM_LIMIT_EXCEEDED,
-                format!("more than {MAX_STATEMENTS} statements in one text"),
+                format!("more than {MAX_STATEMENTS} statements in one query"),
             ));
         }
         statements.push(parser.statement()?);
@@ -263,7 +263,7 @@ impl<'a> Parser<'a> {
         match &token.kind {
             TokenKind::End => "end of input".to_owned(),
             // Do not show the string, which may be a misplaced passphrase.
-            TokenKind::Text(_) => "a text".to_owned(),
+            TokenKind::Text(_) => "a string".to_owned(),
             _ => format!("\"{}\"", &self.sql[token.start..token.end]),
         }
     }

@@ -503,12 +503,12 @@ fn errors_point_at_the_token_and_say_what_was_expected() {
         (
             "SELECT * FROM [BACKUP INTO 'x']",
             16,
-            "rows are read from a SHOW statement",
+            "only a SHOW statement can be used",
             "",
             "",
         ),
         ("ä BACKUP", 1, "\"ä\"", "", ""),
-        ("SHOW JOBS; BACKUP 'x'", 19, "at or near a text", "", ""),
+        ("SHOW JOBS; BACKUP 'x'", 19, "at or near a string", "", ""),
     ] {
         let error = error(sql);
         assert_eq!(error.position, Some(position), "{sql}: {error:?}");

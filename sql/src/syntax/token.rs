@@ -174,7 +174,7 @@ impl Lexer<'_> {
                     }
                     None => Err(self.error(
                         start,
-                        &format!("\"{}\" begins nothing", first.escape_debug()),
+                        &format!("unexpected character \"{}\"", first.escape_debug()),
                     )),
                 }
             }
@@ -192,11 +192,13 @@ impl Lexer<'_> {
                 (None, _) => {
                     let what = match quote {
                         '"' => "unterminated name in double quotes",
-                        _ => "unterminated text: its closing quote is missing",
+                        _ => "unterminated string: its closing quote is missing",
                     };
                     return Err(self.error(start, what));
                 }
-                (Some('\0'), _) => return Err(self.error(self.at, "a text cannot hold a NUL")),
+                (Some('\0'), _) => {
+                    return Err(self.error(self.at, "a string cannot contain a NUL character"));
+                }
                 (Some(first), Some(second)) if first == quote && second == quote => {
                     text.push(quote);
                     self.at += 2 * quote.len_utf8();
@@ -216,7 +218,7 @@ impl Lexer<'_> {
                         _ => {
                             return Err(self.error(
                                 self.at,
-                                "this escape is not known: \\n, \\t, \\r, \\b, \\f, \\\\ and \\' are",
+                                "unknown escape: use \\n, \\t, \\r, \\b, \\f, \\\\ or \\'",
                             ));
                         }
                     });
@@ -237,7 +239,10 @@ impl Lexer<'_> {
             .take_while(|c| c == '_' || c.is_alphanumeric())
             .to_owned();
         if !self.rest().starts_with('$') {
-            return Err(self.error(start, "\"$\" begins neither a placeholder nor a text"));
+            return Err(self.error(
+                start,
+                "\"$\" must begin a placeholder or a dollar-quoted string",
+            ));
         }
         self.at += 1;
         let close = format!("${tag}$");
@@ -246,11 +251,14 @@ impl Lexer<'_> {
                 let text = self.rest()[..length].to_owned();
                 self.at += length + close.len();
                 if text.contains('\0') {
-                    return Err(self.error(start, "a text cannot hold a NUL"));
+                    return Err(self.error(start, "a string cannot contain a NUL character"));
                 }
                 Ok(TokenKind::Text(text))
             }
-            None => Err(self.error(start, &format!("unterminated text: its {close} is missing"))),
+            None => Err(self.error(
+                start,
+                &format!("unterminated string: its {close} is missing"),
+            )),
         }
     }
 

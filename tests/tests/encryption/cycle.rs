@@ -142,7 +142,7 @@ pub(crate) async fn assert_comes_back(
 pub(crate) async fn assert_each_at_home(cli: &Cli<'_>, stores: &[String], more: &str) {
     let line = format!("backups residency {} --json {more}", stores.join(" "));
     // Wait until the killed workers' objects have been swept.
-    let shown = eventually("everything lies where it belongs", || async {
+    let shown = eventually("every object is in the right store", || async {
         let shown = cli.run(&line);
         (shown.code == 0).then(|| shown.json())
     })

@@ -298,7 +298,7 @@ fn a_backup_of_one_server_goes_on_without_its_passphrase() {
     let output = run(&line);
     assert_eq!(output.code, 0, "{}", output.stderr);
     assert!(
-        output.stderr.contains("going on with job"),
+        output.stderr.contains("resuming the unfinished job"),
         "{}",
         output.stderr
     );

@@ -219,7 +219,7 @@ async fn a_run_that_is_due_waits_for_the_kms() {
         let log = cluster.coordinators[0].log();
         let line = log
             .lines()
-            .find(|line| line.contains("tried again and again"));
+            .find(|line| line.contains("cannot submit a scheduled run yet"));
         line.map(str::to_owned)
     })
     .await;

@@ -262,7 +262,7 @@ async fn a_member_needs_the_key_only_if_it_was_told_to() {
     machine.fails(
         &status(&keyless, "--key-file cluster.key"),
         9,
-        "does not speak TLS",
+        "does not support TLS",
     );
     logs(&processes[1], "a client asked for TLS").await;
     machine.ok(&status(&shared, "--key-file data/cluster.key"));

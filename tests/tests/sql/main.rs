@@ -55,7 +55,7 @@ fn ctrl_c_ends_the_wait_and_leaves_the_job_running() {
         said.contains("canceling statement due to user request"),
         "{said}"
     );
-    assert!(said.contains("goes on in the background"), "{said}");
+    assert!(said.contains("continues in the background"), "{said}");
     assert_eq!(place.ask(running), "1");
     let paused = place.ask("PAUSE ALL BACKUP JOBS");
     assert_eq!(paused, "PAUSE JOBS 1");

@@ -149,7 +149,7 @@ impl KillsBench<'_> {
             .cluster
             .coordinators
             .get_mut(leader)
-            .ok_or_else(|| Fault::new(ErrorCode::Internal, "nobody leads"))?;
+            .ok_or_else(|| Fault::new(ErrorCode::Internal, "there is no leader"))?;
         process.kill().await;
         let job = self.cluster.succeeded(self.context, job).await?;
         if let Some(process) = self.cluster.coordinators.get_mut(leader) {
@@ -189,9 +189,9 @@ impl KillsBench<'_> {
         }
         Err(Fault::new(
             ErrorCode::FailedPrecondition,
-            "every backup was over before something could be killed in its middle",
+            "every backup finished before a process could be killed",
         )
-        .hint("give it more to do with --size-mib"))
+        .hint("use more data with --size-mib"))
     }
 
     async fn until_middle(&self, job: u64) -> Result<v1::Job, Fault> {
@@ -226,9 +226,9 @@ fn longest_gap(data: &Path, instant: Duration) -> Result<Duration, Fault> {
     gaps.max().ok_or_else(|| {
         Fault::new(
             ErrorCode::FailedPrecondition,
-            "the backup was over before its leader was killed",
+            "the backup finished before its leader was killed",
         )
-        .hint("give it more to do with --size-mib")
+        .hint("use more data with --size-mib")
     })
 }
 

@@ -112,13 +112,13 @@ async fn measure(
     if let Ok(peer) = &peer {
         ways.push(Export::PgBackRest(peer));
     }
-    note("reading: COPY, our backup, pg_dump, in turns");
+    note("reading: COPY, holdfast backup and pg_dump, in turn");
     let exports = export::run(bench, &ways).await?;
-    note("restoring: ours, pg_restore, in turns");
+    note("restoring: holdfast restore and pg_restore, in turn");
     let imports = import::whole(bench).await?;
     note("incrementals, at two sizes");
     let chains = incremental::run(bench, size).await?;
-    note("restoring rows alone: ours, COPY, in turns");
+    note("restoring only rows: holdfast restore and COPY, in turn");
     let loads = import::rows(bench).await?;
     let mut small = Vec::new();
     if plan.small_tables > 0 {
@@ -128,7 +128,7 @@ async fn measure(
         ] {
             let tables = shape.tables;
             note(&format!(
-                "{tables} small tables: ours, pg_dump and pg_restore, in turns"
+                "{tables} small tables: holdfast, pg_dump and pg_restore, in turn"
             ));
             small.push(small::run(bench, shape).await?);
         }
@@ -150,7 +150,7 @@ async fn measure(
 fn removed(directory: &Path) -> Result<(), Fault> {
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(broken("remove what the last round left", &error))
+            Err(broken("remove the files of the last round", &error))
         }
         _ => Ok(()),
     }

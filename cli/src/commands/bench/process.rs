@@ -87,12 +87,12 @@ impl Process {
 pub(super) fn usage(id: u32) -> Result<Usage, Fault> {
     let read = |file: &str| {
         std::fs::read_to_string(format!("/proc/{id}/{file}"))
-            .map_err(|error| broken("read what a process uses", &error))
+            .map_err(|error| broken("read the resource usage of a process", &error))
     };
     usage_of(&read("status")?, &read("stat")?).ok_or_else(|| {
         Fault::new(
             ErrorCode::Unsupported,
-            "this system does not say what a process uses",
+            "this system does not report the resource usage of processes",
         )
     })
 }

@@ -99,7 +99,7 @@ async fn measure(
     let process = cluster
         .coordinators
         .get(leader)
-        .ok_or_else(|| Fault::new(ErrorCode::Internal, "nobody leads"))?;
+        .ok_or_else(|| Fault::new(ErrorCode::Internal, "there is no leader"))?;
     let workers = (0..plan.workers).map(|number| {
         let address = process.address().to_owned();
         tokio::task::spawn_local(serve(Rc::clone(fakes), address, format!("fake-{number}")))

@@ -243,7 +243,7 @@ impl RestoreInvocation {
         let only = only.filter(|only| only != name && arguments.new_db_name.is_none())?;
         if !is_free {
             return Some(format!(
-                "database {name} is not empty, or not the role's: the backup is restored as {only}"
+                "database {name} is not empty, or belongs to another role: the backup is restored as {only}"
             ));
         }
         let note = format!("database {only} is restored as {name}");
@@ -273,7 +273,7 @@ fn ask(what: &str, names: &[String], has_all: bool) -> Result<Option<usize>, Fau
         false => "",
     };
     loop {
-        let question = format!("{what}\nWhich one shall be restored{all}? ");
+        let question = format!("{what}\nWhich one do you want to restore{all}? ");
         let _ = stderr().lock().write_all(question.as_bytes());
         let mut line = String::new();
         let length = stdin().lock().read_line(&mut line).unwrap_or_default();

@@ -35,7 +35,9 @@ impl RestoreInvocation {
             .collect();
         for table in &mut self.arguments.target.table {
             if let Some(whole) = whole_name(table, &held)? {
-                context.output.note(format!("table {table} is {whole}"));
+                context
+                    .output
+                    .note(format!("table {table} resolves to {whole}"));
                 *table = whole;
             }
         }
@@ -91,11 +93,11 @@ fn whole_name(typed: &str, held: &BTreeSet<String>) -> Result<Option<String>, Fa
         _ => {
             let names: Vec<&str> = found.iter().map(|name| name.as_str()).collect();
             let what = format!(
-                "{} can be any of {}",
+                "{} is ambiguous: it matches {}",
                 typed.escape_debug(),
                 names.join(", ")
             );
-            Err(invalid(what).hint("name the one that is meant"))
+            Err(invalid(what).hint("give the table's full name"))
         }
     }
 }

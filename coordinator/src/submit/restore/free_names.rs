@@ -20,7 +20,8 @@ const FREE_NAME_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 const ENDINGS: u32 = 20;
 
 /// The note for when the members could not be checked in time. The job checks again.
-const UNKNOWN: &str = "whether the names of the tables are free is not known yet: if one is taken, the restore is refused";
+const UNKNOWN: &str =
+    "cannot check yet whether the table names are free: the restore fails if one is taken";
 
 /// Gives all restored tables the same suffix if one of their names is taken, so that foreign keys
 /// between them still refer to each other. Returns a note for the requester. This does not read the
@@ -59,10 +60,10 @@ pub(super) async fn free_names(
         [only] => {
             let taken = spec.new_name(only);
             let new = taken.clone().with_ending(&ending);
-            format!("{taken} is there already: the table is restored as {new}")
+            format!("{taken} already exists: the table is restored as {new}")
         }
         _ => format!(
-            "there are tables of these names already: the names of all restored ones end with {ending}"
+            "tables with these names already exist: all restored tables get the suffix {ending}"
         ),
     };
     spec.job_options.name_ending = Some(ending);

@@ -88,7 +88,7 @@ pub(super) fn member_of_log<'a>(
             Err(Fault::new(
                 ErrorCode::InvalidArgument,
                 format!(
-                    "{place} is a place in the log of one server, and {} are to be restored",
+                    "{place} is an LSN of one server, but the restore covers several members: {}",
                     names.join(", ")
                 ),
             )
@@ -159,8 +159,8 @@ pub(super) fn choose(
     for choice in choices {
         let found = plan.members.iter().find(|held| held.name == choice.from);
         let what = match found {
-            None => "there is no such member in it".to_owned(),
-            Some(held) if held.relations.is_empty() => format!("it holds nothing of {target}"),
+            None => "the backup has no such member".to_owned(),
+            Some(held) if held.relations.is_empty() => format!("it contains no data for {target}"),
             Some(_) => continue,
         };
         return Err(Fault::new(
@@ -190,9 +190,9 @@ pub(super) fn choose(
         if plan.members.is_empty() {
             return Err(Fault::new(
                 ErrorCode::NotFound,
-                format!("the backup holds nothing of {target} at that time"),
+                format!("the backup contains no data for {target} at that time"),
             )
-            .hint("list what the backup holds with `holdfast backups show`"));
+            .hint("list the backup's contents with `holdfast backups show`"));
         }
     }
     Ok(plan)
@@ -231,9 +231,9 @@ fn check_all_there(plan: &RestorePlan, target: &Target) -> Result<(), Fault> {
         None => Ok(()),
         Some(what) => Err(Fault::new(
             ErrorCode::NotFound,
-            format!("{what} is on none of the members that were chosen"),
+            format!("{what} is on none of the selected members"),
         )
-        .hint("choose the member that has it, or let all members be restored")),
+        .hint("choose the member that has it, or restore all members")),
     }
 }
 
@@ -344,7 +344,7 @@ fn no_counterpart(
         ),
     )
     .hint(format!(
-        "the members of {} are {}; say which is meant with {member}=NAME, or register one named {member}",
+        "the members of {} are {}; choose one with {member}=NAME, or register one named {member}",
         source.name,
         known(source)
     ))
@@ -542,12 +542,17 @@ mod tests {
             ),
             (&Target::Source, &["m 1"], SAME, "not a legal name"),
             (&Target::Source, &["m1=b=c"], SAME, "not a legal name"),
-            (&shop, &["m1"], SAME, "it holds nothing of DATABASE shop"),
+            (
+                &shop,
+                &["m1"],
+                SAME,
+                "it contains no data for DATABASE shop",
+            ),
             (
                 &tables,
                 &["m2"],
                 SAME,
-                "table \"bank.public.accounts\" is on none of the members",
+                "table \"bank.public.accounts\" is on none of the selected members",
             ),
         ];
         for (target, choices, onto, text) in cases {

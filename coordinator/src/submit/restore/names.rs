@@ -91,7 +91,7 @@ impl NewNames {
                 "new_table_name \"{}\" has a dot in it",
                 new.escape_debug()
             ))
-            .hint("give the name alone, and database and schema with into_db and into_schema"));
+            .hint("give only the table's name; set the database and schema with into_db and into_schema"));
         }
         Ok(())
     }
@@ -109,7 +109,7 @@ impl NewNames {
             Some((option, _)) if !kind.descriptor().has_schemas => Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
-                    "cannot use \"{option}\" with a source of kind {kind}: its tables keep their names, and are in no schema"
+                    "cannot use \"{option}\" with a source of kind {kind}: its tables cannot be renamed, and it has no schemas"
                 ),
             )
             .hint("restore the table into another database with into_db")),
@@ -163,7 +163,7 @@ impl NewNames {
         let mut parts = old.table.split('.');
         let (Some(schema), Some(table), None) = (parts.next(), parts.next(), parts.next()) else {
             return Err(invalid(format!(
-                "table \"{old}\" cannot get another name: with that many dots it cannot be told where its schema ends"
+                "table \"{old}\" cannot be renamed: the dots in its name make its schema ambiguous"
             )));
         };
         let schema = self.into_schema.as_deref().unwrap_or(schema);
@@ -299,6 +299,6 @@ mod tests {
         let fault = names("/x//")
             .resolve(&tables(&["a.s.t.u"]))
             .expect_err("dots");
-        assert!(fault.message.contains("where its schema ends"), "{fault}");
+        assert!(fault.message.contains("its schema ambiguous"), "{fault}");
     }
 }

@@ -94,7 +94,9 @@ pub(super) async fn find_chain(
         }
     }
     match (position, closed) {
-        (_, Some(fault)) => Err(fault.context("a chain that may cover the instant cannot be read")),
+        (_, Some(fault)) => {
+            Err(fault.context("cannot read a chain that may cover the requested time"))
+        }
         (Position::Hlc(at), None) => {
             others.insert(0, newest.chain);
             Err(Chain::not_covered_by(&others, at))
@@ -146,7 +148,7 @@ impl RestoreChain {
     fn up_to(self, last_state: Option<Hlc>, parsed: &RestoreRequest) -> Self {
         let note = last_state.map(|end| {
             format!(
-                "the newest backup does not have {}: it is restored as of {}, from the last one that has it",
+                "the newest backup does not have {}: it is restored as of {}, from the last backup that has it",
                 parsed.target, end.wall
             )
         });

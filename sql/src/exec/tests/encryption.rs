@@ -77,7 +77,7 @@ async fn a_schedule_takes_keys_and_shows_none() {
         ),
         (
             "CREATE SCHEDULE FOR BACKUP INTO 'u' WITH kms = 'k', encryption_passphrase = 'hush' RECURRING '@daily'",
-            "exclude each other",
+            "cannot be used together",
         ),
     ] {
         let error = scene.error(sql).await;

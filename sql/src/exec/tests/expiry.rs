@@ -75,10 +75,7 @@ async fn every_chain_has_a_row_with_what_becomes_of_it() {
     assert!(matches!(gone[7], Value::Int(_)), "{gone:?}");
     let left = &rows.rows[1];
     assert_eq!(left[3], Value::Bool(false));
-    assert_eq!(
-        left[4],
-        Value::text("it is the newest that can be restored")
-    );
+    assert_eq!(left[4], Value::text("it is the newest restorable chain"));
     assert_eq!(left[5..], [Value::Null, Value::Null, Value::Null]);
     // The statement does not wait, so it reports nothing as removed.
     for end in [" WITH detached", " DRY RUN"] {
@@ -93,7 +90,7 @@ async fn every_chain_has_a_row_with_what_becomes_of_it() {
         [
             vec![Value::text("chain /2026/11/23-190800.00 expires")],
             vec![Value::text(
-                "chain /2026/11/24-190800.00 stays: it is the newest that can be restored"
+                "chain /2026/11/24-190800.00 stays: it is the newest restorable chain"
             )],
         ]
     );

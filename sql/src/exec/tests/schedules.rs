@@ -88,7 +88,7 @@ async fn a_pair_is_changed_by_either_half() {
         ),
         (
             "ALTER BACKUP SCHEDULE 70 SET WITH detached = false",
-            "nobody waits",
+            "always run detached",
         ),
         (
             "ALTER BACKUP SCHEDULE 70 SET SCHEDULE OPTION updates_cluster_last_backup_time_metric = 'perhaps'",
@@ -112,7 +112,7 @@ async fn a_pair_is_changed_by_either_half() {
         ),
         (
             "ALTER BACKUP SCHEDULE 70 SET SCHEDULE OPTION keep_fulls = 'many'",
-            "no number of fulls",
+            "not a number of full backups",
         ),
         (
             "ALTER BACKUP SCHEDULE 70 SET SCHEDULE OPTION keep_fulls = '1', SET SCHEDULE OPTION keep_fulls = '2'",

@@ -157,7 +157,7 @@ async fn jobs_are_paused_resumed_and_cancelled_with_a_count() {
     assert_eq!(error.state, "55000");
     assert_eq!(
         error.detail.as_deref(),
-        Some("1 jobs before it were changed")
+        Some("1 jobs were changed before the error")
     );
     assert_eq!(scene.error("PAUSE JOB 99").await.state, "42704");
     assert_eq!(scene.error("PAUSE JOB -1").await.state, "22023");
@@ -243,7 +243,7 @@ async fn backups_are_listed_and_shown_layer_by_layer() {
     assert_eq!(file[4..6], [Value::text("\\x"), Value::text("\\x6b00")]);
     assert_eq!(file[9], Value::Int(30));
     let error = scene.error("SHOW BACKUP RANGES FROM LATEST IN 'u'").await;
-    assert!(error.message.contains("covers each of its tables whole"));
+    assert!(error.message.contains("always covers whole tables"));
     assert!(error.hint.is_some());
 
     let rows = scene
@@ -518,7 +518,7 @@ async fn explain_tells_without_doing() {
         ),
         (
             "EXPLAIN COMPACT BACKUP FROM LATEST IN 'u'",
-            "merged: nothing, for a restore reads one layer beside the full at the most",
+            "merged: nothing, because a restore already reads at most one layer after the full backup",
         ),
         (
             "EXPLAIN CREATE SCHEDULE FOR BACKUP INTO 'u' RECURRING '@hourly'",

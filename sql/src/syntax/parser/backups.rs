@@ -65,7 +65,9 @@ impl Parser<'_> {
         match (uris.pop(), uris.is_empty()) {
             (Some(subdir), true) => Ok((IntoClause::Subdir(subdir), self.uris()?)),
             _ => Err(self.point_at(
-                SqlError::syntax("several directories before IN: an incremental goes to one chain"),
+                SqlError::syntax(
+                    "several directories before IN: an incremental belongs to one chain",
+                ),
                 start,
             )),
         }
@@ -134,10 +136,10 @@ impl Parser<'_> {
         if naming == Naming::Restore && self.peek_is(0, "AS") && !self.peek_is(1, "OF") {
             let start = self.at;
             self.expect("AS")?;
-            pattern.rename = Some(self.name("a new name of the table")?);
+            pattern.rename = Some(self.name("a new table name")?);
             if pattern.is_all {
                 let error = SqlError::syntax(
-                    "a pattern stands for many tables, which cannot all get one name",
+                    "a pattern can match many tables, so it cannot be given one new name",
                 );
                 return Err(self.point_at(error, start));
             }
@@ -164,7 +166,7 @@ impl Parser<'_> {
         };
         let source = match (earlier, later) {
             (Some(_), Some(_)) => {
-                let error = SqlError::syntax("the source that is restored to is named twice");
+                let error = SqlError::syntax("the target source is named twice");
                 return Err(self.point_at(error, later_at));
             }
             (one, other) => one.or(other),
@@ -208,7 +210,7 @@ impl Parser<'_> {
         self.expect("BACKUP")?;
         self.word("FROM");
         let subdir = self.subdir(
-            "a collection is named by IN",
+            "IN and a collection are missing",
             "write VERIFY BACKUP FROM LATEST IN 'collection'",
         )?;
         let collection = self.uris()?;
@@ -229,7 +231,7 @@ impl Parser<'_> {
         self.expect("BACKUP")?;
         self.word("FROM");
         let subdir = self.subdir(
-            "a collection is named by IN",
+            "IN and a collection are missing",
             "write COMPACT BACKUP FROM LATEST IN 'collection'",
         )?;
         Ok(Statement::Compact(Compact {

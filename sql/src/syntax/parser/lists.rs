@@ -39,7 +39,7 @@ impl Parser<'_> {
                 self.advance();
                 Ok(text)
             }
-            _ => self.text("a text"),
+            _ => self.text("a string"),
         }
     }
 

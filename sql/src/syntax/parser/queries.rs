@@ -170,7 +170,7 @@ impl Parser<'_> {
             });
         } else {
             self.expecting("[SHOW JOBS]");
-            RowSource::Named(self.name("a name of WITH")?)
+            RowSource::Named(self.name("the name of a WITH query")?)
         };
         let alias = self.alias()?;
         if matches!(self.peek(), TokenKind::Symbol(",")) {
@@ -278,5 +278,5 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
             | Statement::ShowAllowedStores
             | Statement::ShowAuditLog { .. }
     );
-    (!looks).then(|| SqlError::syntax("rows are read from a SHOW statement, and this is none"))
+    (!looks).then(|| SqlError::syntax("only a SHOW statement can be used in FROM"))
 }

@@ -39,7 +39,7 @@ impl Parser<'_> {
         let collection = self.uris()?;
         if self.peek_is(0, "AS") {
             return Err(self.point(SqlError::syntax(
-                "a schedule has no AS OF SYSTEM TIME: each of its backups is as of when it was due",
+                "a schedule cannot have AS OF SYSTEM TIME: each backup is taken as of its scheduled time",
             )));
         }
         let options = self.with_options(&options::BACKUP)?;
@@ -88,7 +88,7 @@ impl Parser<'_> {
             _ => self.name("a schedule option")?,
         };
         let value = match self.symbol("=") {
-            true => Some(self.text("a text")?),
+            true => Some(self.text("a string")?),
             false => None,
         };
         Ok((name, value))

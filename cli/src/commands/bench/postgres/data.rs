@@ -233,7 +233,7 @@ pub(super) async fn halves(
         let middle: u64 = middle.parse().map_err(|_| {
             Fault::new(
                 ErrorCode::Internal,
-                format!("psql says that table {name} has {middle} pages"),
+                format!("psql returned an invalid page count for table {name}: {middle}"),
             )
         })?;
         let half = |sign: &str| {

@@ -48,7 +48,7 @@ impl PgBackRest {
             split_part(current_setting('unix_socket_directories'), ',', 1), current_user)";
         let Ok(answer) = server.ask(None, &[question.to_owned()]).await else {
             return Ok(Err(
-                "the role may not see where the server's files are".to_owned()
+                "the role may not read the server's data_directory setting".to_owned(),
             ));
         };
         let mut answer = answer.lines().map(ToOwned::to_owned);
@@ -60,7 +60,7 @@ impl PgBackRest {
         };
         let owner = (files.uid() != own.uid()).then_some((files.uid(), files.gid()));
         if owner.is_some() && own.uid() != 0 {
-            return Ok(Err("the server's files are another user's".to_owned()));
+            return Ok(Err("the server's files belong to another user".to_owned()));
         }
         let directory = scratch(parent)?;
         if let Some((uid, gid)) = owner {
