@@ -82,7 +82,7 @@ impl FromStr for BackupId {
                 let text = text.escape_debug();
                 Fault::new(
                     ErrorCode::InvalidArgument,
-                    format!("\"{text}\" is not the id of a backup"),
+                    format!("\"{text}\" is not a backup id"),
                 )
             })
     }

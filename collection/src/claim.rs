@@ -51,7 +51,7 @@ impl Claim {
                 crate::layout::CLAIM
             ),
         )
-        .hint("two backups never share a directory: start the backup again, at a later time")
+        .hint("two backups cannot share a directory: start the backup again with a later time")
     }
 }
 

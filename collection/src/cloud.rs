@@ -68,7 +68,7 @@ impl ClientContext {
             let found = found.map_err(|_| {
                 Fault::new(
                     ErrorCode::InvalidArgument,
-                    "the additional certificates for stores are not PEM",
+                    "the additional store certificates are not in PEM format",
                 )
                 .hint("see --store-ca")
             })?;
@@ -91,7 +91,7 @@ impl ClientContext {
             true => Ok(()),
             false => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                "AUTH=implicit is switched off for this process",
+                "AUTH=implicit is disabled for this process",
             )
             .hint("give credentials in the URI, or start without --external-io-disable-implicit-credentials")),
         }
@@ -102,9 +102,9 @@ impl ClientContext {
         match endpoint {
             Some(_) if !self.options.custom_endpoints => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                "endpoints other than the providers' own are switched off for this process",
+                "custom endpoints are disabled for this process",
             )
-            .hint("leave the endpoint out, or start without --external-io-disable-http")),
+            .hint("remove the endpoint, or start without --external-io-disable-http")),
             _ => Ok(()),
         }
     }
@@ -163,7 +163,7 @@ pub(crate) fn open(
         other @ (Scheme::File | Scheme::NodeLocal | Scheme::Memory) => {
             return Err(Fault::new(
                 ErrorCode::Internal,
-                format!("a {other}: store is in no cloud"),
+                format!("a {other}: store is not a cloud store"),
             ));
         }
     };
@@ -183,7 +183,7 @@ fn is_implicit(parameters: &Parameters, given: &[&str]) -> Result<bool, Fault> {
     match given.iter().find(|name| parameters.get(name).is_some()) {
         None => Ok(true),
         Some(name) => Err(invalid(format!(
-            "{}={IMPLICIT} and {name} contradict each other: give one of them",
+            "{}={IMPLICIT} conflicts with {name}: give only one of them",
             name::AUTH
         ))),
     }
@@ -195,7 +195,7 @@ fn missing(uri: &CollectionUri, needed: &str) -> Fault {
         ErrorCode::FailedPrecondition,
         format!("{uri} has no credentials: {needed}"),
     )
-    .hint("docs/STORAGE.md says how credentials are given, and what AUTH=implicit uses")
+    .hint("docs/STORAGE.md explains how to give credentials, and which ones AUTH=implicit uses")
 }
 
 /// Converts an error of an `object_store` builder. Such errors name settings, but never their

@@ -22,7 +22,7 @@ pub(crate) async fn within<T>(
         Ok(Err(error)) => Err(fault(action, at.as_ref(), &error)),
         Err(_) => Err(Fault::new(
             ErrorCode::DeadlineExceeded,
-            format!("{action} {at}: no answer within {} s", deadline.as_secs()),
+            format!("{action} {at}: no response within {} s", deadline.as_secs()),
         )),
     }
 }

@@ -129,7 +129,7 @@ impl EntryCursor {
         } else {
             Err(damaged(
                 &open.at,
-                "it is not the part that the manifest names",
+                "it does not match the part listed in the manifest",
             ))
         }
     }

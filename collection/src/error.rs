@@ -22,7 +22,7 @@ pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
         return fault_of(action, place, meaning, &response.words());
     }
     match error {
-        Error::NotFound { .. } => at(ErrorCode::NotFound, "there is no such object"),
+        Error::NotFound { .. } => at(ErrorCode::NotFound, "the object does not exist"),
         Error::AlreadyExists { .. } | Error::Precondition { .. } => {
             fault_of(action, place, ResponseClass::Exists, "")
         }
@@ -41,12 +41,12 @@ pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
             Some(io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem) => {
                 fault_of(action, place, ResponseClass::Denied, "")
             }
-            Some(io::ErrorKind::NotFound) => at(ErrorCode::NotFound, "there is no such object"),
+            Some(io::ErrorKind::NotFound) => at(ErrorCode::NotFound, "the object does not exist"),
             Some(io::ErrorKind::NotADirectory | io::ErrorKind::IsADirectory) => at(
                 ErrorCode::FailedPrecondition,
-                "a file is where a directory should be, or the other way round",
+                "found a file where a directory was expected, or the reverse",
             )
-            .hint("choose another location, or remove what is in the way"),
+            .hint("choose another location, or remove the conflicting file or directory"),
             // Everything else may be transient: network errors, busy disks, server restarts and
             // session renewals.
             _ => at(ErrorCode::Unavailable, &shortened(error.to_string())),
@@ -59,53 +59,53 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
     let (code, what, hint) = match meaning {
         ResponseClass::Exists if action == REMOVING => (
             ErrorCode::FailedPrecondition,
-            "the store retains the object",
-            "a lock, a hold, a lease or a rule of the store keeps it: it can be removed when that has ended",
+            "the store protects the object from deletion",
+            "an object lock, hold, lease or retention rule protects it: it can be removed once that ends",
         ),
-        ResponseClass::Exists => (ErrorCode::AlreadyExists, "the object exists already", ""),
+        ResponseClass::Exists => (ErrorCode::AlreadyExists, "the object already exists", ""),
         ResponseClass::Busy => (
             ErrorCode::Unavailable,
-            "the store wants to be asked again",
+            "the store is busy and asks for a retry",
             "",
         ),
         ResponseClass::Denied => (
             ErrorCode::FailedPrecondition,
             "permission denied",
-            "let whoever holdfast is there (its user, its keys or its role) list, read and write the collection's location",
+            "allow the user, keys or role that holdfast uses to list, read and write the collection",
         ),
         ResponseClass::BadCredentials => (
             ErrorCode::FailedPrecondition,
             "permission denied: the store does not accept the credentials",
-            "check the credentials of the collection's location, and this machine's clock",
+            "check the collection's credentials and this machine's clock",
         ),
         ResponseClass::Archived => (
             ErrorCode::FailedPrecondition,
-            "the object is in an archive class, and cannot be read there",
-            "bring the collection's objects back into a class that can be read at once (S3: restore-object, Azure: set the tier to Hot or Cool), and start again when the store has done it",
+            "the object is in an archive storage class and cannot be read",
+            "move the collection's objects to an online storage class (S3: restore-object; Azure: set the tier to Hot or Cool), and try again when the store has finished",
         ),
         ResponseClass::KeyUnusable => (
             ErrorCode::FailedPrecondition,
             "the store cannot use its own encryption key",
-            "check the key that the bucket, or AWS_SERVER_KMS_ID, names: it must exist, be enabled, and be allowed to these credentials",
+            "check the key set on the bucket or in AWS_SERVER_KMS_ID: it must exist, be enabled, and be usable with these credentials",
         ),
         ResponseClass::NoBucket => (
             ErrorCode::FailedPrecondition,
-            "there is no such bucket or container",
-            "make the bucket first: Holdfast makes none",
+            "the bucket or container does not exist",
+            "create the bucket first: Holdfast does not create buckets",
         ),
         ResponseClass::WrongRegion => (
             ErrorCode::FailedPrecondition,
             "the bucket is in another region",
-            "give the region of the bucket with AWS_REGION",
+            "set AWS_REGION to the bucket's region",
         ),
         ResponseClass::Full => (
             ErrorCode::StorageFull,
             "the store is full",
-            "make room in the collection's location",
+            "free up space in the store",
         ),
         ResponseClass::NotOffered => (
             ErrorCode::Unsupported,
-            "the store does not offer this operation",
+            "the store does not support this operation",
             "",
         ),
     };

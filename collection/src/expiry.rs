@@ -78,12 +78,8 @@ impl ExpiryMark {
             };
             (mark.encode().as_bytes() == bytes).then_some(mark)
         };
-        parse().ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Corrupted,
-                "the mark of an expired chain is damaged",
-            )
-        })
+        parse()
+            .ok_or_else(|| Fault::new(ErrorCode::Corrupted, "the chain's expiry marker is damaged"))
     }
 
     /// Encodes the record that remains after the chain is removed.
@@ -355,7 +351,8 @@ impl CollectionStore {
             Some(mark) => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!(
-                    "the chain {full} in {} is being removed from {} stores, and {} was given",
+                    "the chain {full} in {} is being removed from {} stores, but the location \
+                     lists {}",
                     self.uri(),
                     mark.stores,
                     self.stores()

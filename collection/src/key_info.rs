@@ -30,7 +30,7 @@ impl CollectionStore {
                     true => Ok(info),
                     false => Err(damaged(
                         &at,
-                        "it is that of another chain, or of another number",
+                        "it belongs to another chain, or its number does not match its name",
                     )),
                 }
             };

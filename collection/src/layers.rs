@@ -129,10 +129,7 @@ impl CollectionStore {
         if object.kind() != kind {
             return Err(Fault::new(
                 ErrorCode::Internal,
-                format!(
-                    "object {} is not of the kind that its name says",
-                    object.name
-                ),
+                format!("the kind of object {} does not match its name", object.name),
             ));
         }
         let at = layout::data(path).join(object.name.as_str());
@@ -242,7 +239,7 @@ impl CollectionStore {
             false => Err(Fault::new(
                 ErrorCode::NotFound,
                 format!(
-                    "the full backup in {full} of {} is gone, and {path} goes on with it",
+                    "the full backup in {full} of {} is gone, but {path} depends on it",
                     self.uri()
                 ),
             )
@@ -261,7 +258,7 @@ impl CollectionStore {
                 ErrorCode::NotFound,
                 format!("there is no finished backup at {path} in {}", self.uri()),
             )
-            .hint("list what there is with `holdfast backups list`")
+            .hint("list the backups with `holdfast backups list`")
         })
     }
 
@@ -290,9 +287,9 @@ impl CollectionStore {
         } else {
             Err(Fault::new(
                 ErrorCode::Corrupted,
-                format!("the manifest of layer {path} is not the one that was expected"),
+                format!("the manifest of layer {path} is not the expected one"),
             )
-            .hint("somebody replaced it; restore the object, or take a new full backup"))
+            .hint("it was replaced; put the original object back, or take a new full backup"))
         }
     }
 
@@ -380,7 +377,7 @@ fn already_there(path: &LayerPath, found: &Manifest) -> Fault {
     let what = match path.incremental {
         None => format!("{path} is taken by another full backup"),
         Some(_) => format!(
-            "{path} is taken by another incremental, with its {}",
+            "{path} is taken by another incremental, which has a {}",
             layout::MANIFEST
         ),
     };
@@ -391,7 +388,7 @@ fn already_there(path: &LayerPath, found: &Manifest) -> Fault {
             found.job, found.cluster
         ),
     )
-    .hint("start the backup again, at a later time")
+    .hint("start the backup again with a later time")
 }
 
 /// Returns the object key for an entry of a part.

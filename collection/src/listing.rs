@@ -44,7 +44,7 @@ const LATEST: &str = "LATEST";
 /// Builds the error for a collection or subdirectory without a full.
 fn no_full(message: String) -> Fault {
     Fault::new(ErrorCode::NotFound, message)
-        .hint("check the place, or take a full backup into it first")
+        .hint("check the location, or take a full backup into it first")
 }
 
 /// Builds the error for a backup that does not exist.
@@ -54,7 +54,9 @@ fn no_backup(id: BackupId, place: &str) -> Fault {
         ErrorCode::NotFound,
         format!("there is no backup {id} in {place}: it would belong to the chain {chain}"),
     )
-    .hint("list the backups of the collection with their ids; those of a chain that has expired are gone")
+    .hint(
+        "list the collection's backups to see their ids; the backups of an expired chain are gone",
+    )
 }
 
 impl CollectionStore {
@@ -315,7 +317,7 @@ impl CollectionStore {
             Ok(subdir) if layout::points_to(newest, subdir) => Ok(subdir.to_owned()),
             _ => Err(damaged(
                 newest,
-                "it does not name the full backup of its time",
+                "it does not point to the full backup that its name refers to",
             )),
         };
         self.get_parsed(newest, parse).await
@@ -331,7 +333,7 @@ impl CollectionStore {
             let found = self.resolve_subdir(text).await;
             let full = found.map_err(|fault| match fault.code {
                 ErrorCode::InvalidArgument => fault.hint(
-                    "write it as YYYY/MM/DD-HHMMSS.ss, LATEST, or the id of a backup as it is listed",
+                    "write it as YYYY/MM/DD-HHMMSS.ss, LATEST, or a backup id from the list of backups",
                 ),
                 _ => fault,
             })?;

@@ -105,9 +105,9 @@ impl FromStr for StoreLimit {
         parse().ok_or_else(|| {
             Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("\"{}\" is no limit of a store", text.escape_debug()),
+                format!("\"{}\" is not a valid store limit", text.escape_debug()),
             )
-            .hint("write s3:read=100MiB, s3:write=50MiB or s3:requests=200: a second, for all of this process")
+            .hint("write s3:read=100MiB, s3:write=50MiB or s3:requests=200; limits are per second, for the whole process")
         })
     }
 }

@@ -45,14 +45,15 @@ impl Description {
         Fault::new(
             ErrorCode::FailedPrecondition,
             format!(
-                "{} holds the part {} of another layer in {} already",
+                "{} already holds the {} part of another layer in {}",
                 store.store_uri(),
                 self.tier,
                 self.path
             ),
         )
         .hint(
-            "two collections never share a store of a locality: give each a path of its own in it",
+            "two collections cannot share a locality's store: give each collection its own path \
+             in it",
         )
     }
 }
@@ -124,7 +125,7 @@ impl CollectionStore {
         if tiers.len() + 1 != self.stores() {
             return Err(Fault::new(
                 ErrorCode::Internal,
-                format!("{} was opened for reading only", self.uri()),
+                format!("{} was opened read-only", self.uri()),
             ));
         }
         let found = place
@@ -188,13 +189,13 @@ impl CollectionStore {
                 Fault::new(
                     ErrorCode::NotFound,
                     format!(
-                        "the part {} of layer {path} is in none of the {} given stores",
+                        "the {} part of layer {path} is not in any of the {} given stores",
                         description.tier,
                         self.stores()
                     ),
                 )
                 .hint(
-                    "give the URIs of all the collection's stores, that of the default part first",
+                    "give the URIs of all the collection's stores, starting with the default store",
                 )
             })?);
         }

@@ -44,7 +44,7 @@ impl CollectionStore {
         if tried.is_err()
             && let Err(fault) = self.remove(&at).await
         {
-            tracing::warn!(store = %self.store_uri(), %fault, "an object of a check may stay");
+            tracing::warn!(store = %self.store_uri(), %fault, "cannot remove the test object of a store check");
         }
         tried
     }
@@ -61,7 +61,7 @@ impl CollectionStore {
         let found = self.get_whole(at, bytes).await?;
         let read = clock.monotonic();
         if Digest::of(&found) != digest {
-            return Err(damaged(at, "it is not what was written"));
+            return Err(damaged(at, "its content differs from what was written"));
         }
         self.check_put_once(at).await?;
         Ok(ProbeReport {
@@ -93,16 +93,16 @@ impl CollectionStore {
             Err(fault) => Err(fault),
             Ok(_) => {
                 if let Err(fault) = self.remove(at).await {
-                    tracing::warn!(store = %self.store_uri(), %fault, "an object of a check stays");
+                    tracing::warn!(store = %self.store_uri(), %fault, "cannot remove the test object of a store check");
                 }
                 Err(Fault::new(
                     ErrorCode::Unsupported,
                     format!(
-                        "{} ignores the condition of a write (If-None-Match): it took a second object under the name {at}, where it must refuse it",
+                        "{} ignores conditional writes (If-None-Match): it accepted a second write to {at} instead of refusing it",
                         self.store_uri()
                     ),
                 )
-                .hint("use a store, or a version of it, that knows conditional writes; if a proxy is in between, let it pass the header on"))
+                .hint("use a store or version that supports conditional writes; if there is a proxy, make it forward the header"))
             }
         }
     }
@@ -137,7 +137,7 @@ fn key(name: &str) -> Result<Path, Fault> {
         true => Ok(Path::from(layout::PROBES).join(name)),
         false => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("\"{}\" cannot name a probe", name.escape_debug()),
+            format!("\"{}\" is not a valid probe name", name.escape_debug()),
         )),
     }
 }

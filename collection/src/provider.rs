@@ -116,9 +116,11 @@ impl SystemStores {
             }
             (Scheme::NodeLocal, None) => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("{uri}: this process was not told where nodelocal:// lies"),
+                format!("{uri}: this process has no directory configured for nodelocal://"),
             )
-            .hint("start every process with --external-io-dir, on one file system that all of them share")),
+            .hint(
+                "start every process with --external-io-dir, on a file system that they all share",
+            )),
             _ => Ok(None),
         }
     }
@@ -203,7 +205,7 @@ impl StoreProvider for SystemStores {
         match self.env.disk.rename(&path, &path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Fault::new(
                 ErrorCode::Unavailable,
-                format!("object {key} vanished while it was compared"),
+                format!("object {key} disappeared while it was being compared"),
             )),
             other => other.map_err(|error| Self::fault("writing", &path, error)),
         }

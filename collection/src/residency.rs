@@ -130,7 +130,7 @@ impl CollectionStore {
                 if parts.get(&name).is_none_or(|at| *at != place) {
                     report.violation(|| {
                         format!(
-                            "the file list {}/parts/{name} lies in {}, where it does not belong",
+                            "the file list {}/parts/{name} is in the wrong store, {}",
                             manifest.path,
                             store.store_uri()
                         )
@@ -143,10 +143,7 @@ impl CollectionStore {
             .filter(|(name, _)| !found.contains_key(name))
         {
             report.violation(|| {
-                format!(
-                    "{}/data/{name} is not in the store where it belongs",
-                    manifest.path
-                )
+                format!("{}/data/{name} is not in its expected store", manifest.path)
             });
         }
         Ok(())
@@ -183,11 +180,11 @@ impl CollectionStore {
                     .map(|store| store.store_uri().to_string());
                 report.violation(|| {
                     let why = match known {
-                        Some(_) => "of a member whose data belongs elsewhere",
-                        None => "which the layer does not name, so that nobody can say whose it is",
+                        Some(_) => "belongs to a member that uses another store",
+                        None => "is not listed in the layer, so its member is unknown",
                     };
                     format!(
-                        "{}/data/{name} lies in {}: an object {why}",
+                        "{}/data/{name} is in {}, but the object {why}",
                         manifest.path,
                         uri.unwrap_or_default()
                     )

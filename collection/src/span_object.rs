@@ -46,7 +46,7 @@ impl CollectionStore {
             .await
             .map_err(|fault| fault.context(&at))?;
         if index.rows() != object.rows || index.logical() != object.logical {
-            return Err(damaged(&at, "it does not hold what its manifest says"));
+            return Err(damaged(&at, "its content does not match its manifest"));
         }
         Ok(SpanObject {
             store: self.clone(),
@@ -168,7 +168,7 @@ fn slice(bytes: &Bytes, start: u64, block: &Block) -> Result<Bytes, Fault> {
     } else {
         Err(Fault::new(
             holdfast_types::ErrorCode::Corrupted,
-            "a block ends after its file",
+            "a block extends past the end of its file",
         ))
     }
 }

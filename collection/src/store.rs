@@ -162,7 +162,7 @@ impl CollectionStore {
                 ErrorCode::NotFound,
                 format!("collection {uri} does not exist"),
             )
-            .hint("check the location; a collection is made by the first backup into it")),
+            .hint("check the location; the first backup into a collection creates it")),
         }
     }
 
@@ -218,7 +218,7 @@ impl CollectionStore {
             false => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!(
-                    "{} was opened with {} stores, and number {number} is needed",
+                    "{} was opened with {} stores, but store number {number} is needed",
                     self.uri(),
                     self.stores()
                 ),
@@ -309,7 +309,10 @@ impl CollectionStore {
         let size = result.meta.size;
         check_length(at, size, length.unwrap_or(size))?;
         if size > Manifest::MAX_LENGTH.max(length.unwrap_or_default()) {
-            return Err(damaged(at, "it is larger than any object of its kind"));
+            return Err(damaged(
+                at,
+                "it exceeds the size limit for its kind of object",
+            ));
         }
         let bytes = received(result, at, size).await?;
         check_length(at, bytes.len() as u64, size)?;
@@ -493,7 +496,8 @@ impl CollectionStore {
                     ErrorCode::NotFound => self.own(Fault::new(
                         ErrorCode::Unavailable,
                         format!(
-                            "writing {at}: the store says that the object exists, and has none"
+                            "writing {at}: the store reports that the object exists, but cannot \
+                             find it"
                         ),
                     )),
                     _ => fault,
@@ -535,7 +539,7 @@ impl CollectionStore {
                 return Err(fault);
             }
             *count += 1;
-            tracing::debug!(collection = %self.uri(), %fault, "store operation is tried again");
+            tracing::debug!(collection = %self.uri(), %fault, "retrying a store operation");
             tokio::time::sleep(pause).await;
             pause = pause.saturating_mul(2);
         }
@@ -564,9 +568,9 @@ fn check_length(at: &Path, found: u64, expected: u64) -> Result<(), Fault> {
 fn other_content(at: &Path) -> Fault {
     Fault::new(
         ErrorCode::AlreadyExists,
-        format!("object {at} exists already, with other content"),
+        format!("object {at} already exists with different content"),
     )
-    .hint("nothing is ever overwritten: find out who else writes into this collection")
+    .hint("Holdfast never overwrites objects: find out what else writes to this collection")
 }
 
 /// The deadline of one step of a listing.

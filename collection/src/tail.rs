@@ -116,7 +116,7 @@ impl CollectionStore {
             (Ok(from), Ok(to)) if from <= to && to <= tail.bytes.len() => {
                 Ok((header, tail.bytes.slice(from..to)))
             }
-            _ => Err(damaged(at, "its footer is not where it says")),
+            _ => Err(damaged(at, "its footer is not at the recorded offset")),
         }
     }
 }

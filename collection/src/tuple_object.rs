@@ -39,7 +39,7 @@ impl CollectionStore {
             .await
             .map_err(|fault| fault.context(&at))?;
         if index.rows() != object.rows || index.logical() != object.logical {
-            return Err(damaged(&at, "it does not hold what its manifest says"));
+            return Err(damaged(&at, "its content does not match its manifest"));
         }
         Ok(TupleObject {
             store: self.clone(),

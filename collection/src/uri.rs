@@ -17,8 +17,9 @@ use crate::cloud;
 use parameters::{Parameters, invalid, name};
 
 /// The hint that lists the schemes supported by this build.
-const SCHEMES: &str = "s3://BUCKET/PATH, gs://BUCKET/PATH, azure-blob://CONTAINER/PATH, file:///PATH, nodelocal://self/PATH, external://CONNECTION/PATH and \
-     memory://NAME can be opened; docs/STORAGE.md has their parameters";
+const SCHEMES: &str = "use s3://BUCKET/PATH, gs://BUCKET/PATH, azure-blob://CONTAINER/PATH, \
+    file:///PATH, nodelocal://self/PATH, external://CONNECTION/PATH or memory://NAME; \
+    docs/STORAGE.md lists their parameters";
 
 /// The kind of store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -68,20 +69,21 @@ impl Scheme {
             "azure-blob" | "azure" | "azure-storage" | "az" => Ok(Self::Azure),
             "http" | "https" => Err(unsupported(
                 text,
-                "a web server cannot list what it has, and a collection is found by listing",
+                "Holdfast must list a collection's objects, and a web server cannot do that",
             )),
             "userfile" => Err(unsupported(
                 text,
-                "Holdfast has no tables of its own to keep files in",
+                "Holdfast has no tables in which to store files",
             )),
-            "null" => Err(unsupported(text, "what is thrown away cannot be restored")),
+            "null" => Err(unsupported(
+                text,
+                "a backup that is discarded cannot be restored",
+            )),
             "external" => Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                "an external: URI is known to a cluster only",
+                "only a cluster can resolve an external: URI",
             )
-            .hint(
-                "ask a cluster (without --local), or write the URI that the connection stands for",
-            )),
+            .hint("use a cluster (without --local), or give the connection's own URI")),
             other => Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
@@ -233,7 +235,7 @@ impl CollectionUri {
         let place = format!("/{}", components(path)?);
         if place == "/" {
             return Err(invalid(format!(
-                "collection path \"{}\" names no directory of its own",
+                "collection path \"{}\" must not be the root directory",
                 path.escape_debug()
             )));
         }
@@ -292,7 +294,7 @@ fn components(path: &str) -> Result<String, Fault> {
     match parts.iter().all(|part| is_legal(part)) {
         true => Ok(parts.join("/")),
         false => Err(invalid(format!(
-            "collection path \"{}\" names no place of its own",
+            "collection path \"{}\" must not contain ., .. or control characters",
             path.escape_debug()
         ))),
     }
@@ -318,7 +320,7 @@ fn check_bare(url: &Url) -> Result<(), Fault> {
         return Ok(());
     }
     Err(invalid(format!(
-        "a {}: URI takes no user, password, port or fragment: what is secret goes into its parameters",
+        "a {}: URI cannot have a user, password, port or fragment: put secrets in its parameters",
         url.scheme()
     )))
 }
@@ -338,11 +340,11 @@ fn place_of(scheme: Scheme, url: &Url) -> Result<String, Fault> {
         Scheme::NodeLocal if host != "self" => Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "nodelocal://{}: processes do not serve each other's files",
+                "nodelocal://{}: a process cannot access another process's files",
                 host.escape_debug()
             ),
         )
-        .hint("write nodelocal://self/PATH: a directory below each process's --external-io-dir, which must be one file system to all of them")),
+        .hint("write nodelocal://self/PATH, a directory under --external-io-dir; all processes must share that file system")),
         Scheme::NodeLocal if path.is_empty() => Err(invalid(
             "a nodelocal: URI needs a path: nodelocal://self/PATH".to_owned(),
         )),

@@ -161,7 +161,7 @@ impl CollectionStore {
                 if found == (object.rows, object.logical) {
                     Ok(())
                 } else {
-                    Err(damaged(&at, "it does not hold what its manifest says"))
+                    Err(damaged(&at, "its content does not match its manifest"))
                 }
             }
         }

@@ -157,7 +157,11 @@ async fn a_store_that_ignores_the_condition_of_a_write_is_refused() {
 async fn what_a_store_says_reaches_the_user() {
     let weed = Seaweed::shared();
     let cases = [
-        (StatusCode::FORBIDDEN, "InvalidObjectState", "archive class"),
+        (
+            StatusCode::FORBIDDEN,
+            "InvalidObjectState",
+            "archive storage class",
+        ),
         (
             StatusCode::BAD_REQUEST,
             "AuthorizationHeaderMalformed",

@@ -329,9 +329,9 @@ async fn a_collection_that_is_not_there_is_not_made_by_looking() {
 #[tokio::test]
 async fn a_file_in_the_way_is_reported() {
     let place = TempCollection::new().await;
-    std::fs::write(place.file("2026"), "in the way").expect("written");
+    std::fs::write(place.file("2026"), "remove the conflicting file").expect("written");
     let claimed = place.store.claim(&path(), CLAIM).await;
-    let fault = claimed.expect_err("in the way");
+    let fault = claimed.expect_err("remove the conflicting file");
     assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
     assert!(fault.hint.is_some());
 }

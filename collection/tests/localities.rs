@@ -304,7 +304,7 @@ async fn bytes_of_a_locality_are_in_its_store_and_in_no_other() {
         .expect("listed");
     assert_eq!(report.violations_total, 1);
     assert!(
-        report.violations[0].contains("belongs elsewhere"),
+        report.violations[0].contains("uses another store"),
         "{report:?}"
     );
 }
@@ -338,7 +338,7 @@ async fn parts_are_found_wherever_they_were_moved_to() {
         .await
         .expect_err("a part is missing");
     assert_eq!(fault.code, ErrorCode::NotFound);
-    assert!(fault.message.contains("the part zone=b"), "{fault}");
+    assert!(fault.message.contains("the zone=b part"), "{fault}");
     assert!(fault.hint.is_some());
 }
 
@@ -360,7 +360,7 @@ async fn a_part_of_another_backup_is_not_taken_for_this_ones() {
     let fault = assert_whole(&store, &entries)
         .await
         .expect_err("not this one's");
-    assert!(fault.message.contains("is in none of the"), "{fault}");
+    assert!(fault.message.contains("is not in any of the"), "{fault}");
 }
 
 #[tokio::test]

@@ -310,7 +310,7 @@ async fn a_missing_and_a_wrong_key_are_told_apart() {
     assert!(unseen.expect("is there").is_none());
     let wrong = world.sealed(&key(2)).load_layer(&path(0)).await;
     let wrong = wrong.expect_err("another key");
-    assert!(wrong.message.contains("another key"), "{wrong}");
+    assert!(wrong.message.contains("a different key"), "{wrong}");
     // An unencrypted layer in an encrypted chain.
     let plain = World::new().await;
     plain

@@ -3,7 +3,7 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "this is the door that the bans lead to"
+    reason = "this module wraps the banned calls"
 )]
 
 use async_trait::async_trait;

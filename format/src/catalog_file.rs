@@ -47,7 +47,7 @@ impl CatalogFile {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
-                    "a catalog of {} bytes is larger than any file holds",
+                    "a catalog of {} bytes exceeds the size limit of a catalog file",
                     content.len()
                 ),
             )
@@ -90,7 +90,7 @@ impl CatalogFile {
         };
         let mut decoder = Decoder::new(body, WHAT);
         if decoder.raw(MAGIC.len())? != MAGIC {
-            return Err(corrupted(WHAT, "it does not start as one"));
+            return Err(corrupted(WHAT, "its header is not recognised"));
         }
         if Digest::of(body).0 != *digest {
             return Err(corrupted(WHAT, "its digest does not match"));
@@ -110,7 +110,7 @@ impl CatalogFile {
         let length = usize::try_from(decoder.u64()?).unwrap_or(usize::MAX);
         let stored = file.slice(HEADER_LENGTH..body.len());
         if length > Self::MAX_CONTENT || stored.len() > Self::MAX_CONTENT.saturating_add(SLACK) {
-            return Err(corrupted(WHAT, "it is larger than any"));
+            return Err(corrupted(WHAT, "it exceeds the size limit"));
         }
         let content = match form {
             STORED => stored,
@@ -119,7 +119,7 @@ impl CatalogFile {
                 .into(),
         };
         if content.len() != length {
-            return Err(corrupted(WHAT, "it has another length than it says"));
+            return Err(corrupted(WHAT, "its length does not match its header"));
         }
         Ok(content)
     }

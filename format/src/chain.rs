@@ -90,14 +90,14 @@ impl Chain {
             (None, _) => {
                 return Err(Fault::new(
                     ErrorCode::NotFound,
-                    "the chain has no full backup to start from",
+                    "the chain has no full backup",
                 ));
             }
             (Some(one), Some(other)) => {
                 return Err(Fault::new(
                     ErrorCode::Corrupted,
                     format!(
-                        "layers {} and {} both claim to head one chain",
+                        "layers {} and {} both claim to be the chain's full backup",
                         one.manifest.path, other.manifest.path
                     ),
                 ));
@@ -107,7 +107,7 @@ impl Chain {
             return Err(Fault::new(
                 ErrorCode::Corrupted,
                 format!(
-                    "layer {} lies where a full belongs, but continues another",
+                    "layer {} is stored as a full backup, but has a parent",
                     full.manifest.path
                 ),
             ));
@@ -182,7 +182,7 @@ impl Chain {
         };
         let Some(claimed) = &child.parent else {
             return Err(broken(
-                "it lies where an incremental belongs, but names no parent".into(),
+                "it is stored as an incremental, but has no parent".into(),
             ));
         };
         let found = self
@@ -195,13 +195,13 @@ impl Chain {
         let parent = &link.layer.manifest;
         if link.layer.digest != claimed.manifest {
             return Err(broken(format!(
-                "its parent {} is not the one it was written on",
+                "its parent {} is not the layer that it was based on",
                 parent.path
             )));
         }
         if claimed.end != parent.end || child.end <= parent.end {
             return Err(broken(format!(
-                "it covers {} to {}, and its parent ends at {}",
+                "it covers {} to {}, but its parent ends at {}",
                 show(claimed.end),
                 show(child.end),
                 show(parent.end)
@@ -211,18 +211,18 @@ impl Chain {
             != (parent.cluster, &parent.source, parent.kind)
         {
             return Err(broken(
-                "it is of another cluster or source than its parent".into(),
+                "its cluster or source differs from its parent's".into(),
             ));
         }
         if !members(child).eq(members(parent)) {
-            return Err(broken("it has other members than its parent".into()));
+            return Err(broken("its members differ from its parent's".into()));
         }
         let fits = |(own, before): (&crate::ManifestMember, &crate::ManifestMember)| {
             own.window.after == Some(before.window.upto)
         };
         if !child.members.iter().zip(&parent.members).all(fits) {
             return Err(broken(
-                "a member's window does not start where its parent's ended".into(),
+                "a member's changes do not start where the parent's end".into(),
             ));
         }
         Ok(at)
@@ -230,7 +230,7 @@ impl Chain {
 }
 
 fn no_layer() -> Fault {
-    Fault::new(ErrorCode::NotFound, "the chain has no layer")
+    Fault::new(ErrorCode::NotFound, "the chain has no layers")
 }
 
 fn members(manifest: &Manifest) -> impl Iterator<Item = &MemberName> + '_ {
@@ -296,7 +296,7 @@ mod tests {
                         parent.manifest = Digest::of(b"another");
                     }
                 },
-                "is not the one it was written on",
+                "is not the layer that it was based on",
             ),
             (
                 |layer| {
@@ -308,13 +308,13 @@ mod tests {
             ),
             (
                 |layer| layer.manifest.cluster.0[0] ^= 1,
-                "another cluster or source",
+                "cluster or source differs",
             ),
             (
                 |layer| layer.manifest.members[0].window.after = Some(at(9).into()),
-                "window does not start",
+                "changes do not start",
             ),
-            (|layer| layer.manifest.parent = None, "names no parent"),
+            (|layer| layer.manifest.parent = None, "has no parent"),
         ];
         for (damage, expected) in cases {
             let mut layer = incremental(&base, 20);

@@ -143,5 +143,5 @@ fn needs_key(path: &str) -> Fault {
         ErrorCode::FailedPrecondition,
         format!("object {path} is encrypted, and no key was given"),
     )
-    .hint("give the backup's passphrase with --passphrase-file, or one of its KMS keys with --kms; `holdfast keys show` lists what opens it")
+    .hint("give the backup's passphrase with --passphrase-file, or one of its KMS keys with --kms; `holdfast keys show` lists its keys")
 }

@@ -69,7 +69,7 @@ impl FileForm {
         decoder.u16()?;
         decoder.digest()?;
         if decoder.raw(self.trailer_magic.len())? != self.trailer_magic {
-            return Err(self.damaged("it does not end as one"));
+            return Err(self.damaged("its trailer is not recognised"));
         }
         self.check_version(version)?;
         let end = offset.checked_add(footer_length);
@@ -77,7 +77,7 @@ impl FileForm {
             || footer_length > MAX_FOOTER_LENGTH as u64
             || end.and_then(|end| end.checked_add(TRAILER_LENGTH)) != Some(length)
         {
-            return Err(self.damaged("its parts do not fill its length"));
+            return Err(self.damaged("its sections do not add up to its length"));
         }
         Ok(Trailer {
             footer: offset..end.unwrap_or(offset),
@@ -109,12 +109,12 @@ impl FileForm {
         }
         let mut decoder = Decoder::new(header, self.what);
         if decoder.raw(self.header_magic.len())? != self.header_magic {
-            return Err(decoder.damaged("it does not start as one"));
+            return Err(decoder.damaged("its header is not recognised"));
         }
         let version = decoder.u16()?;
         self.check_version(version)?;
         if version != trailer.version {
-            return Err(decoder.damaged("it starts and ends as different versions"));
+            return Err(decoder.damaged("its header and trailer have different versions"));
         }
         if decoder.u16()? != 0 {
             return Err(self.unknown_feature());
@@ -125,7 +125,10 @@ impl FileForm {
     pub(crate) fn unknown_feature(&self) -> Fault {
         Fault::new(
             ErrorCode::Unsupported,
-            format!("{} uses a feature that this build does not know", self.what),
+            format!(
+                "{} uses a feature that this build does not support",
+                self.what
+            ),
         )
         .hint("use a newer version of holdfast")
     }
@@ -202,7 +205,7 @@ pub(crate) fn compressor(level: i32) -> Result<zstd::bulk::Compressor<'static>, 
     zstd::bulk::Compressor::new(level).map_err(|error| {
         Fault::new(
             ErrorCode::InvalidArgument,
-            format!("compression level {level} is refused: {error}"),
+            format!("invalid compression level {level}: {error}"),
         )
     })
 }

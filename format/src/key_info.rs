@@ -158,7 +158,7 @@ impl KeyWrap {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
                 format!(
-                    "the key {} has a name or a wrap beyond the limits",
+                    "the name or wrapped value of key {} exceeds the size limit",
                     self.label
                 ),
             ));
@@ -191,7 +191,8 @@ impl KeyWrap {
     fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Fault> {
         let code = decoder.u8()?;
         let found = WrapKind::ALL.iter().find(|(known, ..)| *known == code);
-        let (_, kind, _) = *found.ok_or_else(|| decoder.damaged("a wrap is of an unknown kind"))?;
+        let (_, kind, _) =
+            *found.ok_or_else(|| decoder.damaged("a wrapped key is of an unknown kind"))?;
         let label = decoder.text(MAX_LABEL)?.to_owned();
         let kdf = match kind {
             WrapKind::Passphrase => {
@@ -206,12 +207,14 @@ impl KeyWrap {
                     },
                     _ => {
                         return Err(
-                            decoder.damaged("a key follows from a passphrase in an unknown way")
+                            decoder.damaged("a passphrase uses an unknown key derivation function")
                         );
                     }
                 };
                 if !kdf.is_within_bounds() {
-                    return Err(decoder.damaged("a passphrase would cost more than any should"));
+                    return Err(
+                        decoder.damaged("a passphrase's key derivation cost is out of range")
+                    );
                 }
                 Some((kdf, decoder.array()?))
             }
@@ -259,7 +262,7 @@ impl KeyInfo {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
                 format!(
-                    "a chain is opened by 1 to {} keys, and not by {}",
+                    "a chain must have 1 to {} keys, not {}",
                     Self::MAX_WRAPS,
                     wraps.len()
                 ),
@@ -315,7 +318,7 @@ impl KeyInfo {
         }
         let mut decoder = Decoder::new(body, WHAT);
         if decoder.raw(MAGIC.len())? != MAGIC {
-            return Err(decoder.damaged("it does not start as one"));
+            return Err(decoder.damaged("its header is not recognised"));
         }
         let (version, flags) = (decoder.u16()?, decoder.u16()?);
         if (version, flags) != (VERSION, 0) {
@@ -330,7 +333,7 @@ impl KeyInfo {
         let number = decoder.u32()?;
         let wraps = decoder.list(KeyWrap::decode)?;
         if wraps.is_empty() || wraps.len() > Self::MAX_WRAPS {
-            return Err(decoder.damaged("it has no wraps, or too many"));
+            return Err(decoder.damaged("it has no wrapped keys, or too many"));
         }
         let signature = decoder.array()?;
         decoder.end()?;
@@ -352,10 +355,7 @@ impl KeyInfo {
         if key.id() == self.key && key.is_signed(&signed, &self.signature) {
             Ok(())
         } else {
-            Err(corrupted(
-                WHAT,
-                "it was not written by somebody who has the chain's key",
-            ))
+            Err(corrupted(WHAT, "it was not written with the chain's key"))
         }
     }
 }

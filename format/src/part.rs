@@ -128,7 +128,7 @@ impl PartWriter {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
                 format!(
-                    "object {} has bounds or a name beyond the limits",
+                    "the bounds or name of object {} exceed the size limit",
                     object.name
                 ),
             ));
@@ -276,7 +276,7 @@ impl PartReader {
             return if rest.is_empty() {
                 Ok(None)
             } else {
-                Err(corrupted(WHAT, "there are bytes after its end"))
+                Err(corrupted(WHAT, "it has trailing bytes"))
             };
         }
         if rest.len() < FRAME_LENGTH {
@@ -285,7 +285,7 @@ impl PartReader {
         let mut decoder = Decoder::new(rest, WHAT);
         let (length, count) = (decoder.u32()? as usize, decoder.u32()?);
         if length > MAX_BLOCK_LENGTH {
-            return Err(corrupted(WHAT, "a block is longer than any"));
+            return Err(corrupted(WHAT, "a block exceeds the size limit"));
         }
         let framed = FRAME_LENGTH.saturating_add(length);
         let total = framed.saturating_add(DIGEST_LENGTH);
@@ -302,7 +302,7 @@ impl PartReader {
             if body.u64()? != self.entries {
                 return Err(corrupted(
                     WHAT,
-                    "it does not list as many objects as it says",
+                    "its number of objects does not match the recorded count",
                 ));
             }
             Vec::new()
@@ -344,7 +344,7 @@ impl PartReader {
         };
         let mut decoder = Decoder::new(header, WHAT);
         if decoder.raw(MAGIC.len())? != MAGIC {
-            return Err(corrupted(WHAT, "it does not start as one"));
+            return Err(corrupted(WHAT, "its header is not recognised"));
         }
         let (version, flags) = (decoder.u16()?, decoder.u16()?);
         if version != VERSION || flags != 0 {
@@ -385,7 +385,7 @@ fn read_entries(decoder: &mut Decoder<'_>, count: u32) -> Result<Vec<ManifestEnt
         let prefix = context
             .name
             .get(..shared)
-            .ok_or_else(|| decoder.damaged("a name's prefix is longer than the name before"))?;
+            .ok_or_else(|| decoder.damaged("a name's prefix is longer than the previous name"))?;
         let name = format!("{prefix}{}", decoder.text(MAX_NAME)?);
         if name.len() > MAX_NAME {
             return Err(decoder.damaged("a name is too long"));
@@ -398,7 +398,7 @@ fn read_entries(decoder: &mut Decoder<'_>, count: u32) -> Result<Vec<ManifestEnt
             logical: ByteCount(decoder.varint()?),
         };
         if kind_code(object.kind()) != kind {
-            return Err(decoder.damaged("an object's kind is not that of its name"));
+            return Err(decoder.damaged("an object's kind does not match its name"));
         }
         context = PreviousEntry {
             name,

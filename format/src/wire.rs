@@ -142,7 +142,7 @@ pub(crate) fn split_position(position: Position) -> Result<(u64, u32), Fault> {
 fn unknown_position() -> Fault {
     Fault::new(
         ErrorCode::Unsupported,
-        "the format has no form for this kind of position",
+        "the format cannot encode this kind of position",
     )
 }
 
@@ -240,14 +240,13 @@ impl<'a> Decoder<'a> {
 
     pub(crate) fn text(&mut self, limit: usize) -> Result<&'a str, Fault> {
         let bytes = self.bytes(limit)?;
-        std::str::from_utf8(bytes).map_err(|_| self.damaged("a text is not UTF-8"))
+        std::str::from_utf8(bytes).map_err(|_| self.damaged("a string is not UTF-8"))
     }
 
     /// Reads a text and parses it as a validated name.
     pub(crate) fn parsed<T: std::str::FromStr>(&mut self, limit: usize) -> Result<T, Fault> {
         let text = self.text(limit)?;
-        text.parse()
-            .map_err(|_| self.damaged("a name is not a legal one"))
+        text.parse().map_err(|_| self.damaged("a name is invalid"))
     }
 
     pub(crate) fn digest(&mut self) -> Result<Digest, Fault> {
@@ -271,7 +270,7 @@ impl<'a> Decoder<'a> {
     fn hlc_from(&self, wall: u64, logical: u32) -> Result<Hlc, Fault> {
         let time = Timestamp::from_micros(wall);
         if time.as_micros() != wall {
-            return Err(self.damaged("a time lies beyond the calendar"));
+            return Err(self.damaged("a timestamp is out of range"));
         }
         Ok(Hlc {
             wall: time,
@@ -335,7 +334,7 @@ impl<'a> Decoder<'a> {
         if self.rest.is_empty() {
             Ok(())
         } else {
-            Err(self.damaged("there are bytes after its end"))
+            Err(self.damaged("it has trailing bytes"))
         }
     }
 }

@@ -220,7 +220,7 @@ fn an_object_opens_with_its_key_and_under_its_path_only() {
     let clear = content(1000);
     let stored = seal(&envelope(1), PATH, &clear);
     let of_other = open(&envelope(2), PATH, &stored).expect_err("another key");
-    assert!(of_other.message.contains("another key"), "{of_other}");
+    assert!(of_other.message.contains("a different key"), "{of_other}");
     assert!(
         open(
             &envelope(1),

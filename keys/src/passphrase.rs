@@ -70,7 +70,7 @@ fn wrapping_key(passphrase: &Secret, kdf: Kdf, salt: &[u8; 16]) -> Result<LessSa
     let unfit = || {
         Fault::new(
             ErrorCode::Unsupported,
-            format!("a key cannot be derived by {kdf}"),
+            format!("cannot derive a key with {kdf}"),
         )
     };
     match kdf {

@@ -32,7 +32,7 @@ impl KeyRing {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
                 format!(
-                    "a passphrase has at most {MAX_PASSPHRASE} bytes, and a backup at most {MAX_KMS} KMS keys"
+                    "a passphrase can have at most {MAX_PASSPHRASE} bytes, and a backup at most {MAX_KMS} KMS keys"
                 ),
             ));
         }
@@ -54,15 +54,18 @@ impl KeyRing {
             other => {
                 return Err(Fault::new(
                     ErrorCode::InvalidArgument,
-                    format!("no key is derived by \"{}\"", other.escape_debug()),
+                    format!(
+                        "\"{}\" is not a known key derivation function",
+                        other.escape_debug()
+                    ),
                 )
-                .hint("choose argon2id (the usual one) or pbkdf2-sha256"));
+                .hint("choose argon2id (the default) or pbkdf2-sha256"));
             }
         };
         if kdf.is_some() && passphrase.is_none() {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                "the way in which a key is derived is chosen for a passphrase, and none is given",
+                "a key derivation function was chosen, but no passphrase was given",
             ));
         }
         Ok(Self {

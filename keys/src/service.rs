@@ -82,7 +82,7 @@ impl KeyService {
                 ErrorCode::FailedPrecondition,
                 format!("the chain {} is encrypted, and no key was given", info.full),
             )
-            .hint(format!("it opens with {}", openers(info))));
+            .hint(format!("it can be opened with {}", openers(info))));
         }
         let mut opened: Option<DataKey> = None;
         let mut failures: Vec<Fault> = Vec::new();
@@ -141,7 +141,7 @@ impl KeyService {
         if let Some(uri) = further.kms.iter().find(is_there) {
             return Err(Fault::new(
                 ErrorCode::AlreadyExists,
-                format!("{} opens the chain {} already", uri.label(), info.full),
+                format!("{} already opens the chain {}", uri.label(), info.full),
             ));
         }
         let mut wraps = info.wraps.clone();
@@ -152,7 +152,7 @@ impl KeyService {
         if passphrases.count() > MAX_PASSPHRASES {
             return Err(Fault::new(
                 ErrorCode::ResourceExhausted,
-                format!("a chain is opened by at most {MAX_PASSPHRASES} passphrases"),
+                format!("a chain can have at most {MAX_PASSPHRASES} passphrases"),
             )
             .hint("drop one with `holdfast keys drop`"));
         }
@@ -181,7 +181,7 @@ impl KeyService {
                         name.escape_debug()
                     ),
                 )
-                .hint("name one by the id that `holdfast keys show` lists"));
+                .hint("choose one by its id, which `holdfast keys show` lists"));
             }
         }
         let wraps: Vec<KeyWrap> = info
@@ -193,7 +193,7 @@ impl KeyService {
         if wraps.is_empty() {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("nothing would open the chain {} any more", info.full),
+                format!("the chain {} would have no key left", info.full),
             )
             .hint("add another key first, with `holdfast keys add`"));
         }
@@ -240,7 +240,7 @@ impl KeyService {
                 ErrorCode::FailedPrecondition,
                 format!("the chain {} is not encrypted with a passphrase", info.full),
             )
-            .hint(format!("it opens with {}", openers(info))));
+            .hint(format!("it can be opened with {}", openers(info))));
         }
         for spelling in spellings(passphrase) {
             for wrap in wraps.clone() {
@@ -315,19 +315,19 @@ fn wrong_passphrase(info: &KeyInfo) -> Fault {
         ErrorCode::FailedPrecondition,
         format!("the passphrase does not open the chain {}", info.full),
     )
-    .hint("it is another one, or the key info object was changed")
+    .hint("the passphrase is wrong, or the key info object was modified")
 }
 
 fn not_among(info: &KeyInfo, uri: &KmsUri) -> Fault {
     Fault::new(
         ErrorCode::FailedPrecondition,
         format!(
-            "{} is none of the keys that the chain {} was encrypted with",
+            "{} is not one of the keys that the chain {} was encrypted with",
             uri.label(),
             info.full
         ),
     )
-    .hint(format!("it opens with {}", openers(info)))
+    .hint(format!("it can be opened with {}", openers(info)))
 }
 
 /// Combines several errors into one, which is retryable if any of them is.

@@ -54,13 +54,15 @@ async fn openbao_wraps_and_unwraps() {
     let wrong_secret = by_role.replace(&secret, "00000000-0000-0000-0000-000000000000");
     let fault = refused(&info, &wrong_secret, bao.secret()).await;
     assert!(
-        fault.message.contains("refuses to log the role in"),
+        fault
+            .message
+            .contains("refused to accept the AppRole login"),
         "{fault}"
     );
 
     let other = bao.key("other");
     let fault = refused(&info, &other, bao.secret()).await;
-    assert!(fault.message.contains("is none of the keys"), "{fault}");
+    assert!(fault.message.contains("is not one of the keys"), "{fault}");
     let no_token = format!("{}&VAULT_TOKEN=wrong-token", bao.address("backup"));
     let fault = refused(&info, &no_token, "wrong-token").await;
     assert_eq!(fault.code, ErrorCode::FailedPrecondition);
@@ -74,7 +76,7 @@ async fn openbao_wraps_and_unwraps() {
     let mut mixed = another.clone();
     mixed.wraps.clone_from(&info.wraps);
     let fault = refused(&mixed, &uri, bao.secret()).await;
-    assert!(fault.message.contains("is none of the keys"), "{fault}");
+    assert!(fault.message.contains("is not one of the keys"), "{fault}");
 
     bao.kill();
     let fault = refused(&info, &uri, bao.secret()).await;
@@ -97,12 +99,12 @@ async fn aws_kms_wraps_and_unwraps() {
     assert!(open(&role).await.is_ok());
 
     let fault = refused(&info, &aws.uri(&aws.key()), aws.secret()).await;
-    assert!(fault.message.contains("is none of the keys"), "{fault}");
+    assert!(fault.message.contains("is not one of the keys"), "{fault}");
     let (_, another) = create(&ring(&[&uri])).await;
     let mut mixed = another.clone();
     mixed.wraps.clone_from(&info.wraps);
     let fault = refused(&mixed, &uri, aws.secret()).await;
-    assert!(fault.message.contains("is none of the keys"), "{fault}");
+    assert!(fault.message.contains("is not one of the keys"), "{fault}");
 
     aws.disable(&id);
     let fault = refused(&info, &uri, aws.secret()).await;

@@ -270,13 +270,13 @@ async fn wrong_missing_and_unneeded_keys_have_errors_of_their_own() {
         (ring("hunter2 cow", &[AWS]), "the passphrase does not open"),
         (
             ring("", &[AWS_OTHER]),
-            "alias/other?REGION=eu-west-1 is none of the keys",
+            "alias/other?REGION=eu-west-1 is not one of the keys",
         ),
         (
             ring("", &[AWS, AWS_OTHER]),
-            "alias/other?REGION=eu-west-1 is none of the keys",
+            "alias/other?REGION=eu-west-1 is not one of the keys",
         ),
-        (ring("hunter2 horse", &[GCP]), "is none of the keys"),
+        (ring("hunter2 horse", &[GCP]), "is not one of the keys"),
     ];
     for (given, text) in cases {
         let fault = world.refused(&info, &given).await;
@@ -295,7 +295,7 @@ async fn wrong_missing_and_unneeded_keys_have_errors_of_their_own() {
     let mut forged = kms_only.clone();
     forged.wraps.clone_from(&other.wraps);
     let fault = world.refused(&forged, &ring("", &[AWS])).await;
-    assert!(fault.message.contains("none of the keys"), "{fault}");
+    assert!(fault.message.contains("not one of the keys"), "{fault}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -320,7 +320,7 @@ async fn one_region_may_be_out_of_reach() {
     assert!(
         fault
             .message
-            .contains("refuses to unwrap a key: 403 denied for redacted"),
+            .contains("refused to unwrap a key: 403 denied for redacted"),
         "{fault}"
     );
     world.script(|script| {
@@ -400,7 +400,7 @@ async fn keys_are_added_and_dropped() {
     let third = world.keys.leave_out(&key, &second, &[aws]).expect("drops");
     assert_eq!((third.number, third.wraps.len()), (3, 2));
     let fault = world.refused(&third, &ring("", &[AWS])).await;
-    assert!(fault.message.contains("none of the keys"), "{fault}");
+    assert!(fault.message.contains("not one of the keys"), "{fault}");
     let unknown = world.keys.leave_out(&key, &third, &["00000000".into()]);
     assert_eq!(unknown.expect_err("no such").code, ErrorCode::NotFound);
     let all: Vec<String> = third
@@ -424,8 +424,8 @@ async fn what_a_user_gives_is_checked_and_bounded() {
     assert!(read("", &[], "").expect("nothing").is_empty());
     for (given, text) in [
         (read("", &[AWS, AWS], ""), "given twice"),
-        (read("p", &[], "md5"), "no key is derived"),
-        (read("", &[AWS], "argon2id"), "chosen for a passphrase"),
+        (read("p", &[], "md5"), "not a known key derivation function"),
+        (read("", &[AWS], "argon2id"), "no passphrase was given"),
         (read(&"p".repeat(5000), &[], ""), "at most 4096"),
     ] {
         let fault = given.expect_err(text);

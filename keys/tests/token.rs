@@ -96,9 +96,9 @@ async fn wraps_and_unwraps(token: &SoftToken) {
     assert!(service.open(&info, &ring(&by_file)).await.is_ok());
 
     for (uri, text) in [
-        (uri("other", token.pin()), "none of the keys"),
+        (uri("other", token.pin()), "not one of the keys"),
         (uri("missing", token.pin()), "0 AES keys"),
-        (uri("holdfast", "000000"), "login is refused"),
+        (uri("holdfast", "000000"), "login was refused"),
         (own.replace("token=backup", "token=none"), "no such token"),
         (
             own.replace("libsofthsm2", "libnone"),

@@ -31,12 +31,12 @@ const MAX_AUDIT_RESTORES: usize = 8;
 const SWEEP_BOUND: Duration = Duration::from_secs(60);
 
 const RESTORE_EQUALS: &str =
-    "a restore equals the source at the position it was asked for, table by table, row by row";
+    "a restore equals the source at the requested position, table by table and row by row";
 const WHOLE: &str =
-    "no restored state cuts a transaction in half: the accounts' total is what it always was";
+    "no restore contains a partial transaction: the total of the accounts is constant";
 pub(crate) const RESIDENT: &str =
-    "bytes of a locality that has a store of its own never lie in another store";
-const GONE: &str = "what no manifest and no live job names is gone within the sweep's bound";
+    "if a locality has its own store, its data is never in another store";
+const GONE: &str = "objects of no manifest or live job are gone within the sweep's time limit";
 
 /// Rows of the tables of one database, by table.
 type DatabaseRows = BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>;
@@ -128,7 +128,7 @@ impl<'a> Audit<'a> {
         let shown = surely(|| self.script.client.show_backup(request.clone())).await?;
         if let Some(problem) = shown.problems.first() {
             let holds =
-                "every object that a live manifest names exists, with its length and digest";
+                "every object in a live manifest exists, with the recorded length and digest";
             return Err(Failure::safety("C1", holds, problem.clone()));
         }
         Ok(shown.layers)
@@ -263,9 +263,9 @@ impl<'a> Audit<'a> {
             };
             self.script
                 .progress
-                .doing(format!("{} orphans, {orphan} among them", orphans.len()));
+                .doing(format!("{} orphans, including {orphan}", orphans.len()));
             if trace::now() > deadline {
-                let seen = format!("{orphan} and {} more are still there", orphans.len() - 1);
+                let seen = format!("{orphan} and {} more still exist", orphans.len() - 1);
                 return Err(Failure::safety("C6", GONE, seen));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -329,12 +329,12 @@ impl<'a> Audit<'a> {
 }
 
 fn position(text: &str) -> Result<Hlc, Failure> {
-    let as_of: AsOf = text
-        .parse()
-        .map_err(|fault: Fault| Failure::Harness(format!("\"{text}\" is no position: {fault}")))?;
+    let as_of: AsOf = text.parse().map_err(|fault: Fault| {
+        Failure::Harness(format!("\"{text}\" is not a position: {fault}"))
+    })?;
     as_of
         .instant(Timestamp::from_micros(0))
-        .map_err(|fault| Failure::Harness(format!("\"{text}\" is no instant: {fault}")))
+        .map_err(|fault| Failure::Harness(format!("\"{text}\" is not a time: {fault}")))
 }
 
 async fn read(
@@ -383,7 +383,7 @@ fn difference(expected: &DatabaseRows, restored: &DatabaseRows) -> Option<String
             .count();
         (missing + extra + other > 0).then(|| {
             format!(
-                "table {table}: of {} rows {missing} are missing, {other} are different, {extra} should not be there",
+                "table {table}: of {} rows, {missing} are missing and {other} differ; {extra} are unexpected",
                 rows.len()
             )
         })
@@ -416,13 +416,13 @@ mod tests {
         assert!(
             difference(&expected, &other)
                 .expect("other")
-                .contains("1 are different")
+                .contains("1 differ")
         );
         let extra = content(&[("a", &[(1, 1), (2, 2)]), ("b", &[(1, 1)])]);
         assert!(
             difference(&expected, &extra)
                 .expect("extra")
-                .contains("1 should not")
+                .contains("1 are unexpected")
         );
         let table = content(&[("a", &[(1, 1), (2, 2)])]);
         assert!(

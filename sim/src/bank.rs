@@ -215,7 +215,7 @@ impl Teller {
             (Some(balance), Some(at)) => Ok((balance, at)),
             _ => Err(Fault::new(
                 ErrorCode::Internal,
-                format!("account {number} is not there"),
+                format!("account {number} is missing"),
             )),
         }
     }

@@ -22,8 +22,8 @@ pub(crate) struct CoordinatorSample {
     pub(crate) history: Digest,
 }
 
-const ONE_LEADER: &str = "there is at most one leader in a term";
-const APPLIED_GROWS: &str = "what a node has applied never goes back while it runs";
+const ONE_LEADER: &str = "a term has at most one leader";
+const APPLIED_GROWS: &str = "a node's applied index never decreases while the node runs";
 const SAME_STATE: &str = "the same applied index means the same history on every node";
 const TERMINAL_ABSORBS: &str = "only legal job transitions happen, and terminal states are final";
 const EPOCHS_GROW: &str = "a task has at most one current lease, and its epochs strictly increase";
@@ -144,7 +144,7 @@ fn check_runs(ledger: &Ledger) -> Result<(), Failure> {
     match twice(requests) {
         None => Ok(()),
         Some(run) => {
-            let seen = format!("there are two jobs of {run}");
+            let seen = format!("there are two jobs for {run}");
             Err(Failure::safety("S1", RUNS_ONCE, seen))
         }
     }

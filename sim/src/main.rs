@@ -50,7 +50,7 @@ use variant::Variant;
     name = "holdfast-sim",
     version,
     about = "Deterministic simulator of a Holdfast cluster",
-    after_help = "Exit codes: 0 fine, 2 crash, 3 safety, 4 liveness, 5 harness."
+    after_help = "Exit codes: 0 success, 2 crash, 3 safety, 4 liveness, 5 harness."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -130,7 +130,7 @@ fn main() -> ExitCode {
         Command::Run(arguments) => run(&arguments),
         Command::Meta { seed } => match meta::run(seed) {
             Ok(lines) => {
-                println!("meta: seed {seed}: two processes, {lines} equal lines");
+                println!("meta: seed {seed}: two processes, {lines} identical lines");
                 ExitCode::SUCCESS
             }
             Err(failure) => fail(&failure),
@@ -165,7 +165,7 @@ fn run(arguments: &RunArguments) -> ExitCode {
                 output,
             )
         }
-        (None, None) => fail(&Failure::harness("neither a seed nor a range")),
+        (None, None) => fail(&Failure::harness("give a seed or a range of seeds")),
     }
 }
 
@@ -200,7 +200,7 @@ fn play(specs: Vec<RunSpec>, jobs: usize, keep_going: bool, output: Output) -> V
     }
     for (spec, code) in &failed {
         eprintln!(
-            "seed {} failed with exit code {code}; again: {}",
+            "seed {} failed with exit code {code}; to reproduce: {}",
             spec.seed,
             spec.reproduction()
         );
@@ -259,7 +259,7 @@ fn caught(variant: Variant, jobs: usize) -> Vec<(RunSpec, u8)> {
 fn mutants(jobs: usize) -> ExitCode {
     if !cfg!(debug_assertions) {
         return fail(&Failure::harness(
-            "production code has its mutants only with debug assertions: run `cargo xtask sim mutants`",
+            "the mutants of production code need debug assertions: run `cargo xtask sim mutants`",
         ));
     }
     for mutant in Mutant::value_variants() {
@@ -280,7 +280,7 @@ fn mutants(jobs: usize) -> ExitCode {
             Some((_, code)) => return ExitCode::from(*code),
             None => {
                 return fail(&Failure::Harness(format!(
-                    "mutant {name} was not noticed in {MUTANT_SEEDS} seeds"
+                    "mutant {name} was not caught in {MUTANT_SEEDS} seeds"
                 )));
             }
         }
@@ -300,7 +300,7 @@ fn one(spec: RunSpec, output: Output) -> ExitCode {
         .spawn(move || world_thread(spec, output));
     let result = match run.map(std::thread::JoinHandle::join) {
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(Failure::Crash("the world's thread panicked".to_owned())),
+        Ok(Err(_)) => Err(Failure::Crash("the simulation thread panicked".to_owned())),
         Err(error) => Err(Failure::harness(error)),
     };
     match result {
@@ -375,7 +375,7 @@ fn report(spec: RunSpec, failure: &Failure) {
     }
     let config = spec.variant.config(spec.seed);
     eprintln!(
-        "\n{config}\n\nseed {}: {failure}\nagain: {}",
+        "\n{config}\n\nseed {}: {failure}\nto reproduce: {}",
         spec.seed,
         spec.reproduction()
     );

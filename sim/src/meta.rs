@@ -45,7 +45,7 @@ fn compare(first: &mut Child, second: &mut Child) -> Result<u64, Failure> {
         right.read_line(&mut two).map_err(Failure::harness)?;
         if one != two {
             return Err(Failure::Harness(format!(
-                "two runs differ after {lines} equal lines\n{}  first:  {}\n  second: {}",
+                "two runs differ after {lines} identical lines\n{}  first:  {}\n  second: {}",
                 context.concat(),
                 one.trim_end(),
                 two.trim_end()

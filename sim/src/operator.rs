@@ -268,7 +268,7 @@ impl Operator {
         let request = v1::ControlJobRequest {
             job: job.id,
             verb: verb.to_owned(),
-            reason: "as the simulation wishes".to_owned(),
+            reason: "requested by the simulator".to_owned(),
         };
         let asked = trace::now();
         self.client.control_job(request).await?;
@@ -300,8 +300,8 @@ impl Operator {
         if first.job != second.job {
             self.progress.fail(Failure::safety(
                 "J8",
-                "the same request key never makes two jobs",
-                format!("one key made jobs {} and {}", first.job, second.job),
+                "one request key never creates two jobs",
+                format!("one key created jobs {} and {}", first.job, second.job),
             ));
         }
     }

@@ -30,9 +30,8 @@ pub(crate) struct Oracle(Rc<RefCell<BTreeMap<u64, JobObservation>>>);
 
 /// The text of invariant D2.
 pub(crate) const STAYS: &str =
-    "once a client was told that a backup succeeded, it stays restorable until its chain expires";
-const NEVER_BACK: &str =
-    "reads of one client never go back: a job's state and progress only move forward";
+    "a backup reported to a client as successful stays restorable until its chain expires";
+const NEVER_BACK: &str = "a client never sees a job's state or progress go backwards";
 
 /// Parses a job's state.
 pub(crate) fn state(job: &v1::Job) -> Option<JobState> {
@@ -57,11 +56,11 @@ pub(crate) fn judge(fault: &Fault) -> Result<(), Failure> {
     match fault.code {
         ErrorCode::Internal => Err(Failure::Crash(format!("a defect was reported: {fault}"))),
         ErrorCode::Unauthenticated | ErrorCode::PermissionDenied => Err(Failure::Crash(format!(
-            "a rightful caller was refused: {fault}"
+            "an authorised caller was refused: {fault}"
         ))),
         ErrorCode::Corrupted => Err(Failure::safety(
             "C1",
-            "every object that a live manifest names exists, with its length and digest",
+            "every object in a live manifest exists, with the recorded length and digest",
             fault.to_string(),
         )),
         _ => Ok(()),

@@ -55,7 +55,7 @@ impl fmt::Display for Failure {
             Self::Crash(what) => write!(f, "crash: {what}"),
             Self::Safety { id, holds, seen } => write!(
                 f,
-                "safety: {id} is broken\n  {id} says: {holds}\n  seen: {seen}"
+                "safety: {id} is violated\n  {id} requires: {holds}\n  observed: {seen}"
             ),
             Self::Liveness(what) => write!(f, "liveness: {what}"),
             Self::Harness(what) => write!(f, "harness: {what}"),

@@ -272,7 +272,7 @@ impl Scenario {
         let count = |what: &str| marks.get(what).copied().unwrap_or_default();
         let met = |what: &'static str| match count(what) {
             0 => Err(Failure::Harness(format!(
-                "scenario {}: \"{what}\" never happened, so it shows nothing",
+                "scenario {}: \"{what}\" never happened, so the run proves nothing",
                 self.name()
             ))),
             _ => Ok(()),
@@ -281,7 +281,7 @@ impl Scenario {
             0 => Ok(()),
             number => Err(Failure::safety(
                 "J4",
-                "checkpoints chain, and progress never goes back",
+                "checkpoints are contiguous, and progress never decreases",
                 format!("scenario {}: {number} {what}", self.name()),
             )),
         };

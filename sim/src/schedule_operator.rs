@@ -254,7 +254,7 @@ async fn begun_after(script: &Script, before: &v1::Schedule) -> Result<u64, Fail
             Some(_) if trace::now() < deadline => {}
             now => {
                 return Err(Failure::Liveness(format!(
-                    "L1: schedule {} was to run, with nothing failing any more, and does not: {now:?}",
+                    "L1: schedule {} did not run after all faults were healed: {now:?}",
                     before.id
                 )));
             }

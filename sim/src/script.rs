@@ -402,7 +402,7 @@ impl Script {
             }
             if is_terminal(&seen) {
                 return Err(Failure::Liveness(format!(
-                    "L1: {what}, with nothing failing any more, ended {}: {:?} {:?}",
+                    "L1: after all faults were healed, {what} ended as {}: {:?} {:?}",
                     seen.state, seen.error, seen.execution_errors
                 )));
             }
@@ -426,7 +426,7 @@ where
                 let is_transient = fault.is_retryable() || fault.code == ErrorCode::Unknown;
                 if !is_transient || attempt == ATTEMPTS {
                     return Err(Failure::Liveness(format!(
-                        "L1: a request fails although nothing else does: {fault}"
+                        "L1: a request failed after all faults were healed: {fault}"
                     )));
                 }
             }

@@ -31,7 +31,7 @@ impl FromStr for SeedRange {
     fn from_str(text: &str) -> Result<Self, String> {
         let number = |text: &str| {
             text.parse::<u64>()
-                .map_err(|error| format!("\"{text}\" is no seed: {error}"))
+                .map_err(|error| format!("\"{text}\" is not a seed: {error}"))
         };
         let (first, last) = match text.split_once("..=") {
             Some((first, last)) => (number(first)?, number(last)?),
@@ -159,7 +159,7 @@ fn finished(running: &mut RunProcess) -> Option<Result<Summary, u8>> {
         Ok(None) => {
             let _ = running.child.kill();
             let _ = running.child.wait();
-            eprintln!("seed {seed} takes more than {SEED_TIME_LIMIT:?}: wedged");
+            eprintln!("seed {seed} is stuck: it took more than {SEED_TIME_LIMIT:?}");
             return Some(Err(harness));
         }
         Ok(Some(_)) => {}
@@ -179,7 +179,7 @@ fn finished(running: &mut RunProcess) -> Option<Result<Summary, u8>> {
     }
     let line = report.lines().last().unwrap_or_default();
     Some(Summary::from_json(line).ok_or_else(|| {
-        eprintln!("seed {seed} ended well, and said \"{line}\"");
+        eprintln!("seed {seed} passed, but its summary cannot be parsed: \"{line}\"");
         harness
     }))
 }
@@ -192,7 +192,7 @@ pub(crate) fn in_file(text: &str) -> Result<Vec<u64>, Failure> {
         .map(|line| {
             let seed = line.split_whitespace().next().unwrap_or_default();
             seed.parse()
-                .map_err(|_| Failure::Harness(format!("\"{seed}\" is no seed")))
+                .map_err(|_| Failure::Harness(format!("\"{seed}\" is not a seed")))
         })
         .collect()
 }

@@ -207,7 +207,7 @@ impl SimStore {
             // An in-memory store completes every request immediately.
             let result = put.now_or_never().unwrap_or_else(|| Err(refused("put")));
             if sent.answer.send(result).is_err() {
-                let class = "took effect, nobody waits";
+                let class = "took effect after the caller gave up";
                 *self.lock().injected.entry(class).or_default() += 1;
             }
         }

@@ -154,7 +154,7 @@ impl fmt::Display for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} runs went well, {:.0} s simulated in {:.0} s of CPU ({:.1} a second); {}; faults: {}",
+            "{} runs passed, {:.0} s simulated in {:.0} s of CPU ({:.1} a second); {}; faults: {}",
             self.runs,
             self.simulated_seconds,
             self.cpu_seconds,

@@ -59,7 +59,7 @@ const AUDIT_BOUND: Duration = Duration::from_secs(900);
 const CATALOGUE_BOUND: Duration = Duration::from_secs(60);
 /// The text of invariant C7.
 const CATALOGUED: &str =
-    "a layer's manifest is in its collection exactly when the catalogue names the layer";
+    "a manifest is in its collection if and only if the ledger lists the layer";
 /// The maximum number of queued segments for a host. It exceeds the largest burst that any host
 /// receives.
 const TCP_CAPACITY: usize = 4096;
@@ -351,7 +351,7 @@ impl World<'_> {
             return Ok(());
         }
         Err(Failure::Liveness(format!(
-            "{ENDS_IN_TIME}: stage {:?} takes more than {bound:?}; {}",
+            "{ENDS_IN_TIME}: stage {:?} took more than {bound:?}; {}",
             self.progress.stage(),
             self.progress.wait()
         )))
@@ -372,12 +372,13 @@ impl World<'_> {
         self.time_failover(leads);
         for (address, server) in &self.servers {
             if let Some(what) = server.violation() {
-                let holds = "a backup that is not terminal has its hold, at the position it reads from or before it";
+                let holds =
+                    "a non-terminal backup has a hold at or before the position it reads from";
                 return Err(Failure::safety("H1", holds, format!("{address}: {what}")));
             }
         }
         if let Some(key) = self.sim_store.late().into_iter().next() {
-            let holds = "a job that is pending, paused or terminal has no lease, and no worker writes for it while it is paused";
+            let holds = "a pending, paused or terminal job has no lease, and no worker writes for a paused job";
             return Err(Failure::safety("J9", holds, format!("{key} was written")));
         }
         if let Some(stray) = self.sim_store.strays().into_iter().next() {
@@ -407,8 +408,8 @@ impl World<'_> {
         })?;
         let gap = manifests.symmetric_difference(&layers).next()?;
         Some(match manifests.contains(gap) {
-            true => format!("{gap} is there, and the catalogue does not know the layer"),
-            false => format!("the catalogue names the layer of {gap}, which is not there"),
+            true => format!("{gap} exists, but the ledger does not list the layer"),
+            false => format!("the ledger lists the layer of {gap}, which does not exist"),
         })
     }
 

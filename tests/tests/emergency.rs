@@ -74,7 +74,7 @@ fn one_command_without_a_cluster() {
         "foreign key public.lines lines_id_fkey",
         "view public.unpaid",
     ] {
-        let named = format!("{object} is missing too; to make it again: ");
+        let named = format!("{object} is also missing; to recreate it: ");
         let (_, rest) = output.stderr.split_once(&named).expect(object);
         server.psql("shop", rest.lines().next().expect("a statement"));
     }
@@ -109,7 +109,7 @@ fn one_command_without_a_cluster() {
         let output = types(&format!("{restore} {option}"));
         assert_eq!(output.code, 1, "{}", output.stderr);
         assert!(
-            output.stderr.contains("of that name already"),
+            output.stderr.contains("of that name already exists"),
             "{}",
             output.stderr
         );
@@ -208,7 +208,7 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
     let output = cluster.command(&["restore", "--table", "shop.public.order"]);
     assert_eq!(output.code, 3, "{}", output.stderr);
     assert!(
-        output.stderr.contains("there is shop.public.orders"),
+        output.stderr.contains("similar names: shop.public.orders"),
         "{}",
         output.stderr
     );

@@ -538,7 +538,7 @@ async fn a_job_tells_what_it_is_busy_with_and_what_did_not_go_as_usual() {
     let job = start_backup(&cluster, request).await;
     cluster.succeeded(job).await;
     let (text, json) = shown(&cluster, job);
-    let oids = "database app: public.parent: columns of type oid keep their numbers";
+    let oids = "database app: public.parent: columns of type oid keep their values";
     assert!(text.contains(&format!("note: {oids}")), "{text}");
     let notes = json["notes"].as_array().expect("a list");
     let is_oids = |note: &&serde_json::Value| note.as_str().is_some_and(|it| it.starts_with(oids));
@@ -569,7 +569,7 @@ async fn a_job_tells_what_it_is_busy_with_and_what_did_not_go_as_usual() {
         text.contains("indexes of database again: 2 of 3, ") && text.contains("gated"),
         "{text}"
     );
-    let rights = "database again: rights: those of roles that do not exist are left out: gone_role";
+    let rights = "database again: rights: left out for roles that do not exist: gone_role";
     assert!(text.contains(&format!("note: {rights}")), "{text}");
     let step = &json["members"][0]["running"][0]["step"];
     assert_eq!(step["done"], 2, "{json:#}");

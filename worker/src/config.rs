@@ -51,7 +51,7 @@ impl WorkerConfig {
         let invalid = |text: String| Err(Fault::new(ErrorCode::InvalidArgument, text));
         if self.slots == 0 || self.slots > MAX_SLOTS {
             return invalid(format!(
-                "a worker has 1 to {MAX_SLOTS} slots, not {}",
+                "a worker must have 1 to {MAX_SLOTS} slots, not {}",
                 self.slots
             ));
         }

@@ -97,7 +97,12 @@ impl WorkerHandle {
             Err(_) => None,
         };
         // The sender lives in `core`, which this handle holds, so it cannot be gone.
-        outcome.unwrap_or_else(|| Err(Fault::new(ErrorCode::Internal, "the worker vanished")))
+        outcome.unwrap_or_else(|| {
+            Err(Fault::new(
+                ErrorCode::Internal,
+                "the worker stopped unexpectedly",
+            ))
+        })
     }
 
     /// Returns the worker's counters since its start.

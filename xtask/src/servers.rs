@@ -69,12 +69,12 @@ pub(crate) fn install(root: &Path) -> Result<()> {
 /// Installs a Debian package if `program` is missing.
 pub(crate) fn install_one(root: &Path, name: &str, program: &str, package: &str) -> Result<()> {
     if Path::new(program).exists() {
-        println!("{program} is there");
+        println!("{program} is installed");
         return Ok(());
     }
     let needed = format!("{name} is needed: run `apt-get install {package}`");
     if !succeeds(root, "apt-get --version") {
-        return Err(format!("{needed}, or put its programs where Debian has them").into());
+        return Err(format!("{needed}, or put its programs in Debian's standard location").into());
     }
     // Never prompt for a password, because the run may be unattended.
     let privileged = match succeeds(root, "test -w /var/lib/dpkg") {
@@ -102,7 +102,7 @@ fn make_current(root: &Path, what: &str, pin: &str) -> Result<()> {
         root.join(PINS).join(pin),
         root.join(SERVERS).join(what).join("pinned"),
     )?;
-    println!("{SERVERS}/{what} is there");
+    println!("{SERVERS}/{what} is installed");
     Ok(())
 }
 
@@ -120,7 +120,7 @@ fn clear(root: &Path, what: &str) -> Result<()> {
 fn install_seaweed(root: &Path) -> Result<()> {
     const PIN: &str = "requirements.txt";
     if is_current(root, "seaweed", PIN)? {
-        println!("{SERVERS}/seaweed is there");
+        println!("{SERVERS}/seaweed is installed");
         return Ok(());
     }
     clear(root, "seaweed")?;
@@ -147,7 +147,7 @@ fn install_seaweed(root: &Path) -> Result<()> {
 fn install_azurite(root: &Path) -> Result<()> {
     const PIN: &str = "azurite/package-lock.json";
     if is_current(root, "azurite", PIN)? {
-        println!("{SERVERS}/azurite is there");
+        println!("{SERVERS}/azurite is installed");
         return Ok(());
     }
     if !succeeds(root, "npm --version") {

@@ -130,18 +130,18 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     }
     if rules == 0 {
         let names: Vec<_> = RULES.iter().map(|(name, _)| *name).collect();
-        return Err(format!("no such rule; there are {}, commands", names.join(", ")).into());
+        return Err(format!("no such rule; the rules are {}, commands", names.join(", ")).into());
     }
     for (rule, finding) in &findings {
         println!("{finding} [{rule}]");
     }
     if findings.is_empty() {
         println!(
-            "tidy: {rules} rules, {} files, nothing found",
+            "tidy: {rules} rules, {} files, no findings",
             tree.files.len()
         );
         Ok(())
     } else {
-        Err(format!("tidy found {} thing(s)", findings.len()).into())
+        Err(format!("tidy reported {} finding(s)", findings.len()).into())
     }
 }

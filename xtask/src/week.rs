@@ -31,6 +31,6 @@ pub(crate) fn run(arguments: &WeekArguments) -> Result<()> {
     let played = end_to_end::run("week", &variables);
     played.map_err(|error| {
         let again = format!("cargo xtask week --minutes {minutes} --seed {seed}");
-        format!("{error}; to play the same again: {again}").into()
+        format!("{error}; to reproduce: {again}").into()
     })
 }

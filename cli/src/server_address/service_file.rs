@@ -163,7 +163,10 @@ mod tests {
             ("canary", "line 3: this is not of the form"),
             ("password = canary", "line 3: this is not of the form"),
             ("ldap://canary/dc=x", "line 3: this is not of the form"),
-            ("hots=canary", "line 3: \"hots\" is no keyword"),
+            (
+                "hots=canary",
+                "line 3: \"hots\" is not a connection string keyword",
+            ),
             ("service=canary", "line 3: a service cannot name"),
         ] {
             let fault = read(&format!("# services\n[shop]\n{line}\n"), "shop").expect_err(line);

@@ -487,14 +487,11 @@ note: further notes were omitted: see the workers' logs"
         assert_eq!(value["hold_standings"][0]["xmin_age"], 12);
         assert_eq!(value["members"][0]["running"][0]["step"]["done"], 1);
         let waiting = step_text(&v1::TaskStep {
-            phase: "waiting for transactions that write".into(),
+            phase: "waiting for write transactions".into(),
             now: vec!["process 7".into()],
             ..v1::TaskStep::default()
         });
-        assert_eq!(
-            waiting,
-            "waiting for transactions that write: now process 7"
-        );
+        assert_eq!(waiting, "waiting for write transactions: now process 7");
         let bare = step_text(&v1::TaskStep {
             phase: "the schema".into(),
             ..v1::TaskStep::default()

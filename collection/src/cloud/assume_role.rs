@@ -51,7 +51,7 @@ impl Sts {
         *request.method_mut() = Method::POST;
         *request.uri_mut() = format!("{}/", self.address)
             .parse()
-            .map_err(|_| failed("its address is not one"))?;
+            .map_err(|_| failed("its address is not a valid URL"))?;
         request.headers_mut().insert(
             CONTENT_TYPE,
             HeaderValue::from_static("application/x-www-form-urlencoded"),
@@ -74,7 +74,12 @@ impl Sts {
                     None => failed(&error.to_string()),
                 });
             }
-            Err(_) => return Err(failed(&format!("no answer within {} s", TIMEOUT.as_secs()))),
+            Err(_) => {
+                return Err(failed(&format!(
+                    "no response within {} s",
+                    TIMEOUT.as_secs()
+                )));
+            }
         };
         let text = String::from_utf8_lossy(&body);
         if status.is_success() {
@@ -109,12 +114,12 @@ struct RoleSession {
 /// Parses a response. It is secret, so errors never include it.
 fn read_session(text: &str) -> Result<RoleSession> {
     let answer: AssumeRoleResponse =
-        quick_xml::de::from_str(text).map_err(|_| failed("its answer cannot be read"))?;
+        quick_xml::de::from_str(text).map_err(|_| failed("its response cannot be parsed"))?;
     let found = answer.into_credentials();
     let expires = found
         .expiration
         .and_then(|text| text.parse().ok())
-        .ok_or_else(|| failed("it does not say until when its answer is good"))?;
+        .ok_or_else(|| failed("its response has no expiration time"))?;
     Ok(RoleSession {
         credential: Arc::new(AwsCredential {
             key_id: found.access_key_id,
@@ -190,7 +195,7 @@ impl CredentialProvider for AssumedRole {
                 Ok(credential)
             }
             (Err(error), Some(session)) if now < session.expires => {
-                tracing::warn!(role = %self.role.arn, %error, "a session is not renewed yet");
+                tracing::warn!(role = %self.role.arn, %error, "cannot renew the role session; using the current one until it expires");
                 let credential = Arc::clone(&session.credential);
                 held.renew_at = now.plus(RETRY_AFTER);
                 Ok(credential)

@@ -69,7 +69,8 @@ impl<'a> AzureSettings<'a> {
         let cloud = CLOUDS.into_iter().find(|(name, _, _)| Some(*name) == cloud);
         let account = given.get(name::ACCOUNT).ok_or_else(|| {
             invalid(format!(
-                "an azure-blob: URI needs {}: containers of other accounts have the same names",
+                "an azure-blob: URI needs {}, because container names are unique only within an \
+                 account",
                 name::ACCOUNT
             ))
         })?;
@@ -109,7 +110,8 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Azure
         drop(segments);
         Some(address)
     });
-    let container = container.ok_or_else(|| invalid("the endpoint is no address".to_owned()))?;
+    let container =
+        container.ok_or_else(|| invalid("the endpoint is not a valid URL".to_owned()))?;
     let mut builder = match settings.implicit {
         true => {
             context.check_implicit()?;
@@ -138,7 +140,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Azure
         (None, None) => {
             return Err(missing(
                 uri,
-                "AZURE_ACCOUNT_KEY is needed, or AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID, or AUTH=implicit",
+                "give AZURE_ACCOUNT_KEY; or AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID; or AUTH=implicit",
             ));
         }
     };

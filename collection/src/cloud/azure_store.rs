@@ -62,7 +62,7 @@ impl AzureStore {
         *request.method_mut() = Method::DELETE;
         *request.uri_mut() = self
             .address(at)
-            .ok_or_else(|| failed("the object has no address".into()))?;
+            .ok_or_else(|| failed("cannot build the object's URL".into()))?;
         let credential = self.inner.credentials().get_credential().await?;
         AzureAuthorizer::new(&credential, &self.account).try_authorize(&mut request)?;
         let response = self.http.execute(request).await;

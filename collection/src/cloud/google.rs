@@ -39,7 +39,7 @@ impl<'a> GoogleSettings<'a> {
             .any(|role| role.is_empty() || role.contains(['/', ';']))
         {
             return Err(invalid(format!(
-                "{} is a service account, or several with commas between them",
+                "{} must be a service account, or a comma-separated list of them",
                 name::ASSUME_ROLE
             )));
         }
@@ -61,7 +61,7 @@ fn federated() -> Fault {
         ErrorCode::Unsupported,
         format!("the credentials are of type {FEDERATED}: workload identity federation is not supported"),
     )
-    .hint("give a service account's key with CREDENTIALS, a token with BEARER_TOKEN, or run where the machine or pod has a service account of its own")
+    .hint("give a service account key in CREDENTIALS or a token in BEARER_TOKEN, or run on a machine or pod that has its own service account")
 }
 
 /// Decodes a service account key, which is base64-encoded JSON. Errors never include the key.
@@ -77,7 +77,7 @@ fn account(encoded: &str) -> Result<String, Fault> {
         }
         (Some(text), Some(_)) => Ok(text),
         _ => Err(invalid(format!(
-            "{} is a service account's JSON, base64-encoded, and in the URI percent-encoded",
+            "{} must be a service account's JSON key, base64-encoded and then percent-encoded",
             name::CREDENTIALS
         ))),
     }
@@ -119,7 +119,7 @@ pub(super) fn open(
             (None, None) => {
                 return Err(missing(
                     uri,
-                    "CREDENTIALS or BEARER_TOKEN is needed, or AUTH=implicit",
+                    "give CREDENTIALS, BEARER_TOKEN or AUTH=implicit",
                 ));
             }
         })

@@ -63,7 +63,7 @@ impl ImpersonationProvider {
         let base = self.base.get_credential().await?;
         let (account, delegates) = match self.chain.split_last() {
             Some((account, delegates)) => (account, delegates),
-            None => return Err(failed("no account is named")),
+            None => return Err(failed("no service account was given")),
         };
         let delegates: Vec<String> = delegates
             .iter()
@@ -78,9 +78,9 @@ impl ImpersonationProvider {
         *request.method_mut() = Method::POST;
         *request.uri_mut() = format!("{}/{account}:generateAccessToken", self.service)
             .parse()
-            .map_err(|_| failed("the account's name cannot stand in an address"))?;
+            .map_err(|_| failed("the account name is not valid in a URL"))?;
         let bearer = HeaderValue::from_str(&format!("Bearer {}", base.bearer));
-        let mut bearer = bearer.map_err(|_| failed("the token cannot stand in a header"))?;
+        let mut bearer = bearer.map_err(|_| failed("the token is not valid in an HTTP header"))?;
         bearer.set_sensitive(true);
         request.headers_mut().insert(AUTHORIZATION, bearer);
         let json = HeaderValue::from_static("application/json");
@@ -93,7 +93,12 @@ impl ImpersonationProvider {
         let (status, body) = match answer.await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => return Err(failed(&error.to_string())),
-            Err(_) => return Err(failed(&format!("no answer within {} s", TIMEOUT.as_secs()))),
+            Err(_) => {
+                return Err(failed(&format!(
+                    "no response within {} s",
+                    TIMEOUT.as_secs()
+                )));
+            }
         };
         if !status.is_success() {
             let text = String::from_utf8_lossy(&body);
@@ -108,10 +113,9 @@ impl ImpersonationProvider {
             });
         }
         let answer: TokenResponse =
-            serde_json::from_slice(&body).map_err(|_| failed("its answer cannot be read"))?;
+            serde_json::from_slice(&body).map_err(|_| failed("its response cannot be parsed"))?;
         let expires = answer.expire_time.parse();
-        let expires =
-            expires.map_err(|_| failed("it does not say until when its answer is good"))?;
+        let expires = expires.map_err(|_| failed("its response has no expiration time"))?;
         let credential = GcpCredential {
             bearer: answer.access_token,
         };
@@ -151,7 +155,7 @@ impl CredentialProvider for ImpersonationProvider {
                 Ok(credential)
             }
             (Err(error), Some((credential, expires))) if now < *expires => {
-                tracing::warn!(%error, "a token is not renewed yet");
+                tracing::warn!(%error, "cannot renew the token; using the current one until it expires");
                 Ok(Arc::clone(credential))
             }
             (Err(error), _) => Err(error),

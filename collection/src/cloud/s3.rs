@@ -81,7 +81,7 @@ impl<'a> S3Settings<'a> {
                 None => Vec::new(),
                 Some(chain) => AwsRole::parse_chain(chain).ok_or_else(|| {
                     invalid(format!(
-                        "{} is ROLE[;external_id=ID], or several of these with commas between them",
+                        "{} must be ROLE[;external_id=ID], or a comma-separated list of these",
                         name::ASSUME_ROLE
                     ))
                 })?,
@@ -105,7 +105,7 @@ impl<'a> S3Settings<'a> {
         }
         let unfit = || {
             invalid(format!(
-                "{} cannot have the bucket's name before its host's: give {}=true",
+                "{} does not allow the bucket name as a host prefix: set {}=true",
                 name::AWS_ENDPOINT,
                 name::PATH_STYLE
             ))
@@ -124,13 +124,13 @@ fn encryption(given: &Parameters) -> Result<Option<(&'static str, Option<&str>)>
         (None, None) => Ok(None),
         (Some(MANAGED_KEYS), Some(key)) => Ok(Some((MANAGED_KEYS, Some(key)))),
         (Some(MANAGED_KEYS), None) => Err(invalid(format!(
-            "{}={MANAGED_KEYS} needs {} beside it",
+            "{}={MANAGED_KEYS} requires {}",
             name::ENCRYPTION,
             name::ENCRYPTION_KEY
         ))),
         (Some(mode), None) => Ok(Some((mode, None))),
         (_, Some(_)) => Err(invalid(format!(
-            "{} needs {}={MANAGED_KEYS} beside it",
+            "{} requires {}={MANAGED_KEYS}",
             name::ENCRYPTION_KEY,
             name::ENCRYPTION
         ))),
@@ -148,7 +148,7 @@ fn checksum(given: &Parameters, is_locked: bool) -> Result<Option<Checksum>, Fau
     };
     match checksum {
         None if is_locked => Err(invalid(format!(
-            "{} needs a checksum with every object: S3 demands it of locked ones",
+            "{} requires checksums, because S3 needs one for every locked object",
             name::LOCK_MODE
         ))),
         checksum => Ok(checksum),
@@ -168,7 +168,7 @@ fn lock(given: &Parameters) -> Result<Option<ObjectLock>, Fault> {
     let days = days.filter(|days| (1..=MAX_LOCK_DAYS).contains(days));
     let days = days.ok_or_else(|| {
         invalid(format!(
-            "{} is a number of days from 1 to {MAX_LOCK_DAYS}",
+            "{} must be a number of days from 1 to {MAX_LOCK_DAYS}",
             name::LOCK_DAYS
         ))
     })?;
@@ -180,7 +180,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Amazo
     let settings = S3Settings::read(uri)?;
     context.check_endpoint(settings.endpoint.or(settings.sts))?;
     check_host_part(name::REGION, settings.region)?;
-    check_host_part("the bucket's name", uri.bucket())?;
+    check_host_part("the bucket name", uri.bucket())?;
     let endpoint = settings.bucket_endpoint(uri.bucket())?;
     let is_plain_http = endpoint.as_deref().is_some_and(is_plain);
     let client = context.client(endpoint.as_deref())?;
@@ -247,7 +247,7 @@ fn credentials(
         (None, false) => {
             return Err(missing(
                 uri,
-                "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are needed, or AUTH=implicit",
+                "give AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AUTH=implicit",
             ));
         }
     };
@@ -301,9 +301,9 @@ fn environment(
     let found = from_env.build().map_err(|error| {
         Fault::new(
             ErrorCode::FailedPrecondition,
-            format!("{uri}: the process's surroundings have no credentials for AWS: {error}"),
+            format!("{uri}: no AWS credentials were found in this process's environment: {error}"),
         )
-        .hint("docs/STORAGE.md says what AUTH=implicit uses")
+        .hint("docs/STORAGE.md lists the credentials that AUTH=implicit uses")
     })?;
     Ok(Arc::clone(found.credentials()))
 }

@@ -33,7 +33,7 @@ impl Location {
             return match only.locality() {
                 None | Some(StoreLocality::Default) => Ok(Self { stores }),
                 Some(StoreLocality::Tier(tier)) => Err(invalid(format!(
-                    "{} is {tier}, and there is no default: a collection of one store is the default itself",
+                    "{} is {tier}, but there is no default store: a collection's only store must be the default",
                     name::LOCALITY
                 ))),
             };
@@ -44,7 +44,7 @@ impl Location {
             match store.locality() {
                 None => {
                     return Err(invalid(format!(
-                        "{store} does not say whose data it takes: of several stores each needs {}",
+                        "{store} has no locality: with several stores, each one needs {}",
                         name::LOCALITY
                     )));
                 }
@@ -60,7 +60,7 @@ impl Location {
         let found = defaults.len();
         let [default] = defaults.as_slice() else {
             return Err(invalid(format!(
-                "of several stores exactly one has {}=default, and here {found} have",
+                "exactly one of the stores must have {}=default; found {found}",
                 name::LOCALITY
             )));
         };
@@ -71,8 +71,7 @@ impl Location {
         let places: BTreeSet<String> = all.iter().map(ToString::to_string).collect();
         if places.len() < all.len() {
             return Err(invalid(
-                "two localities lead to one place: data of one would lie in the other's store"
-                    .to_owned(),
+                "two localities use the same store, which would mix their data".to_owned(),
             ));
         }
         Ok(Self { stores: all })
@@ -186,21 +185,21 @@ mod tests {
             ),
             (
                 &["memory://a", "memory://b?HOLDFAST_LOCALITY=default"],
-                "does not say",
+                "has no locality",
             ),
             (
                 &[
                     "memory://a?HOLDFAST_LOCALITY=a%3Db",
                     "memory://b?HOLDFAST_LOCALITY=c%3Dd",
                 ],
-                "here 0 have",
+                "found 0",
             ),
             (
                 &[
                     "memory://a?HOLDFAST_LOCALITY=default",
                     "memory://b?HOLDFAST_LOCALITY=default",
                 ],
-                "here 2 have",
+                "found 2",
             ),
             (
                 &[
@@ -215,7 +214,7 @@ mod tests {
                     "memory://a?HOLDFAST_LOCALITY=default",
                     "memory://a?HOLDFAST_LOCALITY=c%3Dd",
                 ],
-                "lead to one place",
+                "use the same store",
             ),
         ] {
             let fault = Location::to_write(uris(texts)).expect_err(why);

@@ -191,7 +191,7 @@ impl Parameters {
             Some("true") => Ok(Some(true)),
             Some("false") => Ok(Some(false)),
             Some(other) => Err(invalid(format!(
-                "{name} is true or false, not \"{}\"",
+                "{name} must be true or false, not \"{}\"",
                 other.escape_debug()
             ))),
         }
@@ -213,7 +213,7 @@ impl Parameters {
         match found {
             Some(word) => Ok(Some(word)),
             None => Err(invalid(format!(
-                "{name} is one of {}, not \"{}\"",
+                "{name} must be one of {}, not \"{}\"",
                 words.join(", "),
                 value.escape_debug()
             ))),
@@ -227,7 +227,7 @@ impl Parameters {
     pub(crate) fn exclude(&self, one: &str, other: &str) -> Result<(), Fault> {
         match (self.get(one), self.get(other)) {
             (Some(_), Some(_)) => Err(invalid(format!(
-                "{one} and {other} contradict each other: give one of them"
+                "{one} conflicts with {other}: give only one of them"
             ))),
             _ => Ok(()),
         }
@@ -239,7 +239,7 @@ impl Parameters {
     /// `InvalidArgument`, naming both.
     pub(crate) fn require(&self, one: &str, needed: &str) -> Result<(), Fault> {
         match (self.get(one), self.get(needed)) {
-            (Some(_), None) => Err(invalid(format!("{one} needs {needed} beside it"))),
+            (Some(_), None) => Err(invalid(format!("{one} requires {needed}"))),
             _ => Ok(()),
         }
     }
@@ -264,7 +264,7 @@ impl Parameters {
         match is_service {
             true => Ok(Some(value.trim_end_matches('/'))),
             false => Err(invalid(format!(
-                "{name} must be the address of a service: https://HOST[:PORT], without user or parameters"
+                "{name} must be a service address, https://HOST[:PORT], without a user or parameters"
             ))),
         }
     }

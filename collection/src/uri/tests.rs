@@ -81,7 +81,7 @@ fn what_cannot_be_opened_is_refused_with_what_can() {
     for (text, code) in cases {
         assert_eq!(refused(text).code, code, "{text}");
     }
-    assert!(refused("http://h/x").message.contains("cannot list"));
+    assert!(refused("http://h/x").message.contains("must list"));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn parameters_that_contradict_each_other_are_refused_by_name() {
             "s3://b?AUTH=implicit&AWS_ACCESS_KEY_ID=a&AWS_SECRET_ACCESS_KEY=hunter2",
             "AUTH=implicit",
         ),
-        ("s3://b?AUTH=magic", "AUTH is one of"),
+        ("s3://b?AUTH=magic", "AUTH must be one of"),
         ("s3://b?AWS_SERVER_ENC_MODE=aws%3Akms", "AWS_SERVER_KMS_ID"),
         ("s3://b?AWS_SERVER_KMS_ID=k", "AWS_SERVER_ENC_MODE"),
         (

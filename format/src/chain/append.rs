@@ -70,14 +70,14 @@ fn check_identity(last: &Layer, request: &AppendRequest) -> Result<(), Fault> {
     let previous = &last.manifest;
     if previous.cluster != request.cluster {
         return Err(rule(format!(
-            "the chain was written by cluster {}, and this is cluster {}",
+            "the chain was written by cluster {}, but this is cluster {}",
             previous.cluster, request.cluster
         ))
-        .hint("take a full backup, into a collection of this cluster's own"));
+        .hint("take a full backup into a collection that only this cluster uses"));
     }
     if (&previous.source, previous.kind) != (&request.source, request.kind) {
         return Err(rule(format!(
-            "the chain is of source {} ({}), and this backup is of source {} ({})",
+            "the chain belongs to source {} ({}), but this backup is of source {} ({})",
             previous.source, previous.kind, request.source, request.kind
         ))
         .hint(NEW_FULL));
@@ -101,7 +101,7 @@ fn check_identity(last: &Layer, request: &AppendRequest) -> Result<(), Fault> {
             list(&request.tiers),
             list(&previous.tiers)
         ))
-        .hint("give a store for the same localities in every layer of a chain, or take a new full backup"));
+        .hint("use stores for the same localities in every layer of a chain, or take a new full backup"));
     }
     Ok(())
 }
@@ -111,12 +111,14 @@ fn check_target(last: &Layer, target: &Target) -> Result<(), Fault> {
     match (&previous.target, target) {
         (Target::Source, Target::Source) => Ok(()),
         (Target::Source, Target::Databases(_) | Target::Tables(_)) => Err(rule(
-            "the chain covers the whole source, and this backup only some tables or databases"
+            "the chain covers the whole source, but this backup covers only some tables or \
+             databases"
                 .into(),
         )
-        .hint("leave the target out, or take a new full backup of it elsewhere")),
+        .hint("omit the target, or take a new full backup of it in another collection")),
         (Target::Databases(_) | Target::Tables(_), Target::Source) => Err(rule(
-            "the chain covers only some tables or databases, and this backup the whole source"
+            "the chain covers only some tables or databases, but this backup covers the whole \
+             source"
                 .into(),
         )
         .hint(NEW_FULL)),
@@ -277,7 +279,7 @@ mod tests {
                 Target::Source,
                 &["shop"],
                 |request| request.source = "other".parse().expect("a name"),
-                Some("the chain is of source fleet"),
+                Some("the chain belongs to source fleet"),
             ),
             (
                 Target::Source,
@@ -290,7 +292,7 @@ mod tests {
                 &["shop"],
                 |request| request.target = databases(&["shop"]),
                 Some(
-                    "the chain covers the whole source, and this backup only some tables or databases",
+                    "the chain covers the whole source, but this backup covers only some tables or databases",
                 ),
             ),
             (
@@ -298,14 +300,14 @@ mod tests {
                 &["shop"],
                 |request| request.target = tables(&["shop.orders"]),
                 Some(
-                    "the chain covers the whole source, and this backup only some tables or databases",
+                    "the chain covers the whole source, but this backup covers only some tables or databases",
                 ),
             ),
             (
                 databases(&["shop"]),
                 &["shop"],
                 |_| (),
-                Some("and this backup the whole source"),
+                Some("but this backup covers the whole source"),
             ),
             (
                 databases(&["shop"]),

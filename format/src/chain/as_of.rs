@@ -76,7 +76,7 @@ impl Chain {
             None => "no backup covers that time".to_owned(),
             Some(layer) => match layer.manifest.history_after() {
                 Some(after) if after < asked => format!(
-                    "not all of the backup around that time was read up to then: it ended between {} and {}",
+                    "the backup around that time has not read all its data up to that time: it ended between {} and {}",
                     show(layer.manifest.history_until()),
                     show(layer.manifest.end)
                 ),
@@ -91,9 +91,7 @@ impl Chain {
         };
         let is_later = layers().all(|layer| layer.manifest.end < asked);
         let later = match is_later && layers().next().is_some() {
-            true => {
-                "; an incremental WITH revision_history that is taken now covers the time since then"
-            }
+            true => "; a new incremental WITH revision_history would cover the time since then",
             false => "",
         };
         let mut broken = chains.iter().flat_map(Self::broken);
@@ -158,7 +156,7 @@ fn nearest<'a>(layers: impl Iterator<Item = &'a Layer>, asked: Hlc) -> String {
         (Some(only), None) | (None, Some(only)) => {
             format!("nearest backup time is {}", show(only))
         }
-        (None, None) => "there is no backup time".to_owned(),
+        (None, None) => "there are no backup times".to_owned(),
     }
 }
 

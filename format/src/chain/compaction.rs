@@ -36,7 +36,7 @@ impl Chain {
             Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!(
-                    "there is nothing to compact: a restore of the chain's end reads {} layer(s)",
+                    "there is nothing to compact: restoring the end of the chain reads {} layer(s)",
                     way.len()
                 ),
             )
@@ -118,7 +118,7 @@ impl RestorePlan {
             return Err(Fault::new(
                 ErrorCode::Corrupted,
                 format!(
-                    "layer {} does not start where the one that it is to be merged with ends",
+                    "layer {} does not start where the previous layer in the merge ends",
                     layer.path
                 ),
             ));

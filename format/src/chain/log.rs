@@ -57,7 +57,7 @@ impl Chain {
         if !self.newest_is_logged() {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("{place} is a place in a log, and the source of the backup has none"),
+                format!("{place} is a log position, but the backup's source has no log"),
             )
             .hint("restore AS OF a time instead"));
         }
@@ -82,7 +82,7 @@ impl Chain {
             Some((at, _)) => Ok(self.point(at, place.into())),
             None => Err(Fault::new(
                 ErrorCode::NotCovered,
-                format!("cannot restore to position {place}: no layer with history has it"),
+                format!("cannot restore to position {place}: no layer with history covers it"),
             )
             .hint(format!(
                 "member {member} can be restored to: {}",

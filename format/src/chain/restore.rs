@@ -46,7 +46,7 @@ pub struct RestorePlan {
     pub members: Vec<MemberPlan>,
 }
 
-const SHOW_BACKUP: &str = "list what the backup holds with `holdfast backups show`";
+const SHOW_BACKUP: &str = "list the backup's contents with `holdfast backups show`";
 
 impl Chain {
     /// Resolves a target as of an instant, or as of the end of the chain.
@@ -325,8 +325,11 @@ impl<'chain> LayerContents<'chain> {
             _ => self.chain.newest_with(&target, &[]),
         };
         match nearest {
-            Some(end) => format!("restore AS OF {}: the nearest backup that has it", end.wall),
-            None => "the backup holds it at other times: choose another AS OF".to_owned(),
+            Some(end) => format!(
+                "restore AS OF {}, the nearest backup that contains it",
+                end.wall
+            ),
+            None => "the backup contains it at other times: choose another AS OF".to_owned(),
         }
     }
 
@@ -353,7 +356,7 @@ impl<'chain> LayerContents<'chain> {
             )
             .hint(match self.chain.names_like(name).as_slice() {
                 [] => SHOW_BACKUP.to_owned(),
-                names => format!("there is {}; {SHOW_BACKUP}", names.join(", ")),
+                names => format!("similar names: {}; {SHOW_BACKUP}", names.join(", ")),
             })
         };
         match self.manifest.why_missing(name) {

@@ -80,7 +80,7 @@ impl DataKey {
             return Err(Fault::new(
                 ErrorCode::Corrupted,
                 format!(
-                    "a data key has {} bytes and not {}",
+                    "a data key has {} bytes instead of {}",
                     secret.len(),
                     Self::LENGTH
                 ),
@@ -129,7 +129,7 @@ impl DataKey {
         )?;
         UnboundKey::new(&AES_256_GCM, bytes.as_ref())
             .map(LessSafeKey::new)
-            .map_err(|_| Fault::new(ErrorCode::Internal, "a key could not be made"))
+            .map_err(|_| Fault::new(ErrorCode::Internal, "a key could not be created"))
     }
 
     /// Signs bytes, to prove that their writer had the key.

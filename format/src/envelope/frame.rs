@@ -118,10 +118,7 @@ impl Frame {
         let what = || format!("object {path}");
         let mut decoder = Decoder::new(head, "the frame of an encrypted object");
         if decoder.raw(MAGIC.len()).ok() != Some(MAGIC.as_slice()) {
-            return Err(corrupted(
-                &what(),
-                "it is not encrypted, and all objects of its chain should be",
-            ));
+            return Err(corrupted(&what(), "it is not encrypted, but its chain is"));
         }
         let (version, suite) = (decoder.u16()?, decoder.u16()?);
         let size = decoder.u32()?;
@@ -129,7 +126,7 @@ impl Frame {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
-                    "{} is encrypted in version {version}, suite {suite}, chunks of {size} bytes, which this build does not read",
+                    "{} uses encryption version {version}, suite {suite} and chunks of {size} bytes, which this build cannot read",
                     what()
                 ),
             )
@@ -139,12 +136,12 @@ impl Frame {
         if decoder.array::<16>()? != key.id().0 {
             return Err(corrupted(
                 &what(),
-                "it is encrypted with another key than its chain's",
+                "it is encrypted with a different key than its chain",
             ));
         }
         decoder.end()?;
         let length = content_length(stored)
-            .ok_or_else(|| corrupted(&what(), "no encrypted object has its length"))?;
+            .ok_or_else(|| corrupted(&what(), "its length is invalid for an encrypted object"))?;
         Ok(Self {
             path: Arc::from(path),
             length,
@@ -214,7 +211,9 @@ impl Frame {
             let length = sealed
                 .key
                 .open_in_place(nonce(index, is_last), bound, content)
-                .map_err(|_| self.damaged("it was changed, cut, or put in the place of another"))?
+                .map_err(|_| {
+                    self.damaged("it was modified, truncated, or swapped with another object")
+                })?
                 .len();
             opened.copy_within(from..from.saturating_add(length), at);
             (at, from) = (at.saturating_add(length), end);

@@ -112,14 +112,14 @@ impl Manifest {
     /// `Corrupted`, or `Unsupported` if a newer version wrote it.
     pub fn decode(bytes: &[u8]) -> Result<Self, Fault> {
         if bytes.len() as u64 > Self::MAX_LENGTH {
-            return Err(corrupted(WHAT, "it is larger than any manifest"));
+            return Err(corrupted(WHAT, "it exceeds the size limit of a manifest"));
         }
         let Some((body, digest)) = bytes.split_last_chunk::<DIGEST_LENGTH>() else {
             return Err(corrupted(WHAT, "it is too short"));
         };
         let mut decoder = Decoder::new(body, WHAT);
         if decoder.raw(MAGIC.len())? != MAGIC {
-            return Err(corrupted(WHAT, "it does not start as one"));
+            return Err(corrupted(WHAT, "its header is not recognised"));
         }
         if Digest::of(body).0 != *digest {
             return Err(corrupted(WHAT, "its digest does not match"));
@@ -146,13 +146,13 @@ impl Manifest {
         if version != manifest.kind.descriptor().manifest_version {
             return Err(corrupted(
                 WHAT,
-                "its version is not that of its source's kind",
+                "its version does not match its kind of source",
             ));
         }
         if manifest.stray_position().is_some() {
             return Err(corrupted(
                 WHAT,
-                "its positions are not of its source's kind",
+                "its positions do not match its kind of source",
             ));
         }
         Ok(manifest)
@@ -165,7 +165,7 @@ impl Manifest {
             return Err(Fault::new(
                 ErrorCode::Internal,
                 format!(
-                    "part {} of layer {} is in store {}, of {tiers}",
+                    "part {} of layer {} is in store {}, but the highest store number is {tiers}",
                     stray.name, self.path, stray.store
                 ),
             ));
@@ -186,12 +186,12 @@ impl Manifest {
     fn read_tiers(&mut self, decoder: &mut Decoder<'_>) -> Result<(), Fault> {
         self.tiers = decoder.list(|decoder| decoder.parsed::<Tier>(MAX_TEXT))?;
         if self.tiers.is_empty() {
-            return Err(decoder.damaged("it says that it has tiers, and has none"));
+            return Err(decoder.damaged("it is marked as having tiers, but lists none"));
         }
         for part in &mut self.parts {
             part.store = decoder.u16()?;
             if usize::from(part.store) > self.tiers.len() {
-                return Err(decoder.damaged("a part of its file list is in no store"));
+                return Err(decoder.damaged("a part of its file list refers to an unknown store"));
             }
         }
         Ok(())

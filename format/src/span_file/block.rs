@@ -119,7 +119,7 @@ pub(super) fn decode(
         versions.push((key, position, value));
     }
     if versions.len() as u64 != u64::from(expected) {
-        return Err(decoder.damaged("a block does not hold as many rows as the index says"));
+        return Err(decoder.damaged("a block's row count does not match the index"));
     }
     let keys = Bytes::from(keys.buffer);
     let entries: Vec<Entry> = versions
@@ -151,7 +151,7 @@ impl KeyBuffer {
         if shared > self.last.len() || shared.saturating_add(suffix.len()) > MAX_KEY_LENGTH {
             return Err(corrupted(
                 WHAT,
-                "a key's prefix is longer than the key before",
+                "a key's prefix is longer than the previous key",
             ));
         }
         if suffix.is_empty() && shared == self.last.len() && !self.buffer.is_empty() {

@@ -92,7 +92,7 @@ impl SpanIndex {
         if tail.trailer.version < version_for(kind) {
             return Err(corrupted(
                 WHAT,
-                "its positions are younger than its version",
+                "its format version does not support its kind of positions",
             ));
         }
         Self::parse_footer(footer, tail.footer.start, kind)
@@ -207,10 +207,7 @@ impl SpanIndex {
                 .into(),
         };
         if raw.len() != block.raw_length as usize {
-            return Err(corrupted(
-                WHAT,
-                "a block has another length than the index says",
-            ));
+            return Err(corrupted(WHAT, "a block's length does not match the index"));
         }
         let rows = u32::try_from(block.rows.0).unwrap_or(u32::MAX);
         let entries = block::decode(&raw, rows, self.kind)?;
@@ -219,7 +216,7 @@ impl SpanIndex {
         } else {
             Err(corrupted(
                 WHAT,
-                "a block starts with another key than the index says",
+                "a block's first key does not match the index",
             ))
         }
     }
@@ -232,14 +229,14 @@ fn parse_block(decoder: &mut Decoder<'_>, offset: u64) -> Result<Block, Fault> {
     let codec = decoder.u8()?;
     let checksum = decoder.array()?;
     let first_key = Bytes::copy_from_slice(decoder.bytes(MAX_KEY_LENGTH)?);
-    let codec =
-        Codec::from_code(codec).ok_or_else(|| decoder.damaged("a block is stored unknown"))?;
+    let codec = Codec::from_code(codec)
+        .ok_or_else(|| decoder.damaged("a block has an unknown encoding"))?;
     let is_sane = stored_length as usize <= MAX_BLOCK_LENGTH
         && raw_length as usize <= MAX_BLOCK_LENGTH
         && rows > 0
         && (codec == Codec::Zstd || stored_length == raw_length);
     if !is_sane {
-        return Err(decoder.damaged("a block's lengths are impossible"));
+        return Err(decoder.damaged("a block's lengths are invalid"));
     }
     Ok(Block {
         bytes: offset..offset.saturating_add(u64::from(stored_length)),

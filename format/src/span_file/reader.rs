@@ -90,10 +90,7 @@ impl SpanFileReader<Bytes> {
         }
         let keys = first.zip(last).map(|(first, last)| (first.key, last.key));
         if logical != reader.index.logical().0 || keys.as_ref() != reader.index.keys() {
-            return Err(corrupted(
-                WHAT,
-                "its rows are not those that its index describes",
-            ));
+            return Err(corrupted(WHAT, "its rows do not match its index"));
         }
         Ok(SpanFileSummary {
             length: ByteCount(file.len() as u64),

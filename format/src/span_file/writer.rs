@@ -128,7 +128,8 @@ impl SpanFileWriter {
             return Err(Fault::new(
                 ErrorCode::Internal,
                 format!(
-                    "a row at {position} reaches a span file whose positions are of kind {}",
+                    "a row at {position} cannot be written to a span file with positions of kind \
+                     {}",
                     self.kind
                 ),
             ));
@@ -142,7 +143,7 @@ impl SpanFileWriter {
                 if !order(last, *at, key, position).is_lt() {
                     return Err(Fault::new(
                         ErrorCode::Internal,
-                        "rows reach the span file out of order",
+                        "rows were written to the span file out of order",
                     ));
                 }
                 last.clear();

@@ -74,7 +74,7 @@ pub(super) fn assemble(
 
 /// Builds an error that cannot occur, because the lengths were already checked against the index.
 fn inconsistent() -> Fault {
-    FORM.damaged("a block has another length than the index says")
+    FORM.damaged("a block's length does not match the index")
 }
 
 /// Returns the end offset of each row.

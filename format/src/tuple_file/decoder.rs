@@ -93,7 +93,7 @@ impl TupleIndex {
             .0
             .checked_sub(min_rows_length(block.rows.0, self.columns()))
             .and_then(|bytes| usize::try_from(bytes).ok())
-            .ok_or_else(|| FORM.damaged("a block's lengths are impossible"))?;
+            .ok_or_else(|| FORM.damaged("a block's lengths are invalid"))?;
         let count = usize::from(self.columns());
         decoder.columns.resize_with(count, Column::default);
         let mut at = 0;
@@ -108,7 +108,7 @@ impl TupleIndex {
             )?;
         }
         if at != stored.len() || budget != 0 {
-            return Err(FORM.damaged("a block has another length than the index says"));
+            return Err(FORM.damaged("a block's length does not match the index"));
         }
         let (bytes, ends) = assemble(&decoder.columns, stored, rows, logical)?;
         decoder.forget();
@@ -152,7 +152,7 @@ impl TupleDecoder {
             || (is_shuffled && size != 0)
             || (nulls == head::ALL_NULL && code != head::ALL_NULL)
         {
-            return Err(FORM.damaged("a column is stored unknown"));
+            return Err(FORM.damaged("a column has an unknown encoding"));
         }
         if nulls == head::ALL_NULL {
             column.shape = FieldWidth::Null;
@@ -215,7 +215,7 @@ impl TupleDecoder {
             .ok_or_else(|| FORM.damaged("a column is longer than its block"))?;
         column.shuffled = match width {
             Some(width @ 2..=MAX_SHUFFLED_WIDTH) if is_shuffled => width,
-            _ if is_shuffled => return Err(FORM.damaged("a column is stored unknown")),
+            _ if is_shuffled => return Err(FORM.damaged("a column has an unknown encoding")),
             _ => 0,
         };
         if is_by_words {
@@ -275,7 +275,7 @@ impl<'a> BlockInput<'a> {
     fn width(&mut self) -> Result<u32, Fault> {
         match u32::try_from(self.take(Decoder::varint)?) {
             Ok(width) if width != NULL => Ok(width),
-            _ => Err(FORM.damaged("a field is longer than any")),
+            _ => Err(FORM.damaged("a field exceeds the size limit")),
         }
     }
 
@@ -299,7 +299,7 @@ impl<'a> BlockInput<'a> {
         let end = start.saturating_add(stored);
         if !is_packed {
             if stored != length {
-                return Err(FORM.damaged("a stream has another length than its column"));
+                return Err(FORM.damaged("a stream's length does not match its column"));
             }
             *self.at = end;
             return Ok(Some(start..end));
@@ -307,7 +307,7 @@ impl<'a> BlockInput<'a> {
         // Check the frame's content size before allocating for it.
         let claimed = zstd::zstd_safe::get_frame_content_size(bytes);
         if !matches!(claimed, Ok(Some(claimed)) if claimed == length as u64) {
-            return Err(FORM.damaged("a stream has another length than its column"));
+            return Err(FORM.damaged("a stream's length does not match its column"));
         }
         let unpack = match &mut *self.zstd {
             Some(unpack) => unpack,
@@ -382,7 +382,7 @@ fn fill_lengths(stream: &[u8], present: usize, lengths: &mut [u32]) -> Result<us
         total = total.wrapping_add(if is_null { 0 } else { u64::from(*length) });
     }
     if nulls.saturating_add(present) != lengths.len() {
-        return Err(FORM.damaged("a field is longer than any"));
+        return Err(FORM.damaged("a field exceeds the size limit"));
     }
-    usize::try_from(total).map_err(|_| FORM.damaged("a field is longer than any"))
+    usize::try_from(total).map_err(|_| FORM.damaged("a field exceeds the size limit"))
 }

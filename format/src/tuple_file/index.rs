@@ -79,7 +79,7 @@ impl TupleIndex {
         }
         let columns = u16::from_le_bytes([low, high]);
         if columns > MAX_COLUMNS {
-            return Err(FORM.damaged("it has more columns than any"));
+            return Err(FORM.damaged("it has too many columns"));
         }
         let mut decoder = Decoder::new(footer, FORM.what);
         let count = decoder.u32()?;
@@ -154,7 +154,7 @@ fn parse_block(decoder: &mut Decoder<'_>, offset: u64, columns: u16) -> Result<T
         && (1..=MAX_BLOCK_ROWS).contains(&rows)
         && u64::from(logical) >= min_rows_length(u64::from(rows), columns);
     if !is_sane {
-        return Err(decoder.damaged("a block's lengths are impossible"));
+        return Err(decoder.damaged("a block's lengths are invalid"));
     }
     Ok(TupleBlock {
         bytes: offset..offset.saturating_add(u64::from(stored)),

@@ -91,7 +91,7 @@ impl Packing {
             size: form & !DELTA,
         };
         if packing.size > MAX_SIZE || packing.step == 0 {
-            return Err(FORM.damaged("a column is stored unknown"));
+            return Err(FORM.damaged("a column has an unknown encoding"));
         }
         Ok(packing)
     }

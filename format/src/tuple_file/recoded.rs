@@ -241,5 +241,5 @@ fn set_lengths(column: &mut Column, lengths: &[u32], (rows, present): (usize, us
 }
 
 fn unknown() -> Fault {
-    FORM.damaged("a column is stored unknown")
+    FORM.damaged("a column has an unknown encoding")
 }

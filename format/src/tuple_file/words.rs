@@ -573,7 +573,7 @@ impl Pieces {
 }
 
 fn unknown() -> Fault {
-    FORM.damaged("a column is stored unknown")
+    FORM.damaged("a column has an unknown encoding")
 }
 
 fn too_long() -> Fault {

@@ -200,7 +200,7 @@ impl TupleFileWriter {
         let count = u16::from_be_bytes(*count);
         if count != self.count {
             return Err(refused(&format!(
-                "it has {} fields, and its relation {}",
+                "it has {} fields, but its relation has {}",
                 count as i16, self.count
             )));
         }
@@ -261,7 +261,7 @@ fn version(options: TupleFileOptions) -> u16 {
 fn refused(why: &str) -> Fault {
     Fault::new(
         ErrorCode::InvalidArgument,
-        format!("a row of a COPY cannot be stored: {why}"),
+        format!("a COPY row cannot be stored: {why}"),
     )
 }
 

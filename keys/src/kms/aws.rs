@@ -45,7 +45,7 @@ pub(super) struct AwsKey {
 fn visible(name: &str, text: &str) -> Result<(), Fault> {
     match text.bytes().all(|byte| byte.is_ascii_graphic()) {
         true => Ok(()),
-        false => Err(invalid(format!("{name} holds what no such value holds"))),
+        false => Err(invalid(format!("{name} contains invalid characters"))),
     }
 }
 
@@ -54,7 +54,7 @@ impl AwsKey {
         let region = parameters.need("REGION")?;
         let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
         if !region.chars().all(is_name) {
-            return Err(invalid("REGION is a region's name, such as eu-west-1"));
+            return Err(invalid("REGION must be a region name, such as eu-west-1"));
         }
         let credentials = if parameters.is_implicit()? {
             parameters.refuse_with_implicit(&[
@@ -146,7 +146,7 @@ pub(super) fn endpoint(name: &str, text: &str) -> Result<String, Fault> {
     match is_one {
         true => Ok(text.trim_end_matches('/').to_owned()),
         false => Err(invalid(format!(
-            "{name} is an address such as https://host:port"
+            "{name} must be an address such as https://host:port"
         ))),
     }
 }
@@ -209,12 +209,14 @@ impl Aws {
                     ErrorCode::Unavailable,
                     format!("the coordinator has no AWS credentials of its own: {error}"),
                 )
-                .hint("give the coordinator's machine a role, or write AUTH=specified with keys"));
+                .hint(
+                    "assign a role to the coordinator's machine, or use AUTH=specified with keys",
+                ));
             }
             Err(_) => {
                 return Err(Fault::new(
                     ErrorCode::Unavailable,
-                    "the coordinator has no AWS credentials of its own: none came in time",
+                    "the coordinator has no AWS credentials of its own: the lookup timed out",
                 ));
             }
         };

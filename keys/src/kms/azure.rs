@@ -80,14 +80,14 @@ impl AzureKey {
             Some((key, version)) if is_name(key) && is_name(version) => (key, version),
             _ => {
                 return Err(invalid(
-                    "a key of Azure Key Vault is named with its version: azure-kms:///KEY/VERSION",
+                    "an Azure Key Vault key must include its version: azure-kms:///KEY/VERSION",
                 ));
             }
         };
         let vault = parameters.need("AZURE_VAULT_NAME")?;
         if !is_name(&vault) {
             return Err(invalid(
-                "AZURE_VAULT_NAME is a vault's name: letters, digits and -",
+                "AZURE_VAULT_NAME must be a vault name of letters, digits and -",
             ));
         }
         let cloud = parameters.take("AZURE_ENVIRONMENT");
@@ -95,7 +95,10 @@ impl AzureKey {
         let found = CLOUDS.iter().find(|(name, ..)| *name == cloud);
         let (_, domain, login_address) = *found.ok_or_else(|| {
             let names: Vec<&str> = CLOUDS.iter().map(|(name, ..)| *name).collect();
-            invalid(format!("AZURE_ENVIRONMENT is one of {}", names.join(", ")))
+            invalid(format!(
+                "AZURE_ENVIRONMENT must be one of {}",
+                names.join(", ")
+            ))
         })?;
         let names = ["AZURE_TENANT_ID", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET"];
         let login = if parameters.is_implicit()? {
@@ -107,7 +110,7 @@ impl AzureKey {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
             {
-                return Err(invalid("AZURE_TENANT_ID is a tenant's id or domain"));
+                return Err(invalid("AZURE_TENANT_ID must be a tenant id or domain"));
             }
             AzureLogin::Client {
                 tenant,
@@ -240,10 +243,7 @@ impl Azure {
         value.map(Zeroizing::new).map_err(|_| {
             Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!(
-                    "{} gave an answer that cannot be understood",
-                    self.key.label()
-                ),
+                format!("{} sent a response that cannot be parsed", self.key.label()),
             )
         })
     }

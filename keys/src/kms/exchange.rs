@@ -107,7 +107,7 @@ fn connect(connector: &dyn HttpConnector) -> Result<HttpClient, Fault> {
     connector.connect(&options).map_err(|error| {
         Fault::new(
             ErrorCode::Unavailable,
-            format!("no connection to key management services can be made: {error}"),
+            format!("cannot create the client for key management services: {error}"),
         )
     })
 }
@@ -136,14 +136,14 @@ impl KmsClient {
         loop {
             let answer = match tokio::time::timeout(DEADLINE, self.once(request()?)).await {
                 Ok(answer) => answer,
-                Err(_) => Err("no answer in time".into()),
+                Err(_) => Err("the request timed out".into()),
             };
             let why = match answer {
                 Ok(answer) if answer.is_success() => return Ok(answer),
                 Ok(answer) if error_table.meaning(&answer) != ErrorClass::Busy => {
                     return Ok(answer);
                 }
-                Ok(answer) => format!("it answers {} {}", answer.status, answer.words()),
+                Ok(answer) => format!("it responded with {} {}", answer.status, answer.words()),
                 Err(error) => match policy_error(&*error) {
                     Some(fault) => return Err(fault.context(who)),
                     None => chain(&*error),
@@ -152,10 +152,11 @@ impl KmsClient {
             if attempt == ATTEMPTS {
                 return Err(Fault::new(
                     ErrorCode::Unavailable,
-                    format!("{who} cannot be asked: {why}"),
+                    format!("{who} cannot be reached or is busy: {why}"),
                 )
                 .hint(
-                    "the coordinators ask key management services: check that they can reach it",
+                    "the coordinators call the key management service: check that they can reach \
+                     it",
                 ));
             }
             attempt += 1;
@@ -175,7 +176,7 @@ impl KmsClient {
         while let Some(piece) = stream.try_next().await? {
             body.extend_from_slice(&piece);
             if body.len() > MAX_RESPONSE_LENGTH {
-                return Err("its answer is too long".into());
+                return Err("its response is too long".into());
             }
         }
         Ok(KmsResponse {
@@ -213,7 +214,7 @@ pub(crate) fn request(
     request.body(body.into()).map_err(|_| {
         Fault::new(
             ErrorCode::InvalidArgument,
-            "the KMS URI holds something that cannot be sent in a request",
+            "the KMS URI contains a value that is not valid in an HTTP request",
         )
     })
 }
@@ -227,14 +228,16 @@ pub(super) fn refused(
 ) -> Fault {
     let hint = match error_table.meaning(answer) {
         ErrorClass::KeyUnusable => {
-            "the key is disabled, expired or to be deleted: enable it in the key management service, or give another key of the chain"
+            "the key is disabled, expired or pending deletion: enable it in the key management service, or use another of the chain's keys"
         }
-        _ => "check the credentials of the KMS URI, and what the key's policy allows them",
+        _ => {
+            "check the credentials in the KMS URI, and that the key's policy allows them to use it"
+        }
     };
     Fault::new(
         ErrorCode::FailedPrecondition,
         format!(
-            "{who} refuses to {what}: {} {}",
+            "{who} refused to {what}: {} {}",
             answer.status,
             answer.words()
         ),
@@ -259,7 +262,7 @@ pub(crate) fn from_base64(who: &str, text: &str) -> Result<Zeroizing<Vec<u8>>, F
     STANDARD.decode(text).map(Zeroizing::new).map_err(|_| {
         Fault::new(
             ErrorCode::FailedPrecondition,
-            format!("{who} gave an answer that cannot be understood"),
+            format!("{who} sent a response that cannot be parsed"),
         )
     })
 }

@@ -67,15 +67,16 @@ impl GcpKey {
         );
         if !is_key || !parts.iter().all(is_part) {
             return Err(invalid(
-                "a key of Google Cloud KMS is named projects/P/locations/L/keyRings/R/cryptoKeys/K",
+                "a Google Cloud KMS key name has the form \
+                 projects/P/locations/L/keyRings/R/cryptoKeys/K",
             ));
         }
         if parameters.take("ASSUME_ROLE").is_some() {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
-                "ASSUME_ROLE is not supported for keys of Google Cloud KMS",
+                "ASSUME_ROLE is not supported for Google Cloud KMS keys",
             )
-            .hint("give the credentials of the account itself"));
+            .hint("give that account's own credentials"));
         }
         let login = if parameters.is_implicit()? {
             parameters.refuse_with_implicit(&["CREDENTIALS", "BEARER_TOKEN"])?;
@@ -86,11 +87,11 @@ impl GcpKey {
                 parameters.take_secret("BEARER_TOKEN"),
             ) {
                 (Some(_), Some(_)) => {
-                    return Err(invalid("CREDENTIALS or BEARER_TOKEN, and not both"));
+                    return Err(invalid("give CREDENTIALS or BEARER_TOKEN, but not both"));
                 }
                 (Some(encoded), None) => {
                     let malformed =
-                        || invalid("CREDENTIALS is the JSON of a service account, in base64");
+                        || invalid("CREDENTIALS must be a service account's JSON key, in base64");
                     let json = from_base64("", &encoded.expose().replace(' ', "+"))
                         .map_err(|_| malformed())?;
                     let json = std::str::from_utf8(&json).map_err(|_| malformed())?;
@@ -99,7 +100,7 @@ impl GcpKey {
                 (None, Some(token)) => GcpLogin::Bearer(token),
                 (None, None) => {
                     return Err(invalid(
-                        "a gs: URI of a key needs the parameter CREDENTIALS or BEARER_TOKEN, or AUTH=implicit",
+                        "a gs: key URI needs the parameter CREDENTIALS or BEARER_TOKEN, or AUTH=implicit",
                     ));
                 }
             }
@@ -120,9 +121,9 @@ impl GcpKey {
             let client = builder.with_bucket_name("none").build().map_err(|_| {
                 Fault::new(
                     ErrorCode::InvalidArgument,
-                    "the credentials of Google Cloud cannot be used",
+                    "the Google Cloud credentials cannot be used",
                 )
-                .hint("CREDENTIALS is the JSON of a service account's key, in base64; workload identity federation (type external_account) is not supported")
+                .hint("CREDENTIALS must be a service account's JSON key, in base64; workload identity federation (type external_account) is not supported")
             })?;
             Ok::<_, Fault>(Arc::clone(client.credentials()))
         };
@@ -181,10 +182,7 @@ impl Gcp {
             Ok(Err(_)) | Err(_) => {
                 return Err(Fault::new(
                     ErrorCode::Unavailable,
-                    format!(
-                        "{}: no access token of Google Cloud could be had",
-                        self.label()
-                    ),
+                    format!("{}: cannot get a Google Cloud access token", self.label()),
                 )
                 .hint("check the credentials, and that the coordinator can reach Google Cloud"));
             }

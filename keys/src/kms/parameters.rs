@@ -29,7 +29,7 @@ impl Parameters {
                 .is_some()
             {
                 return Err(invalid(format!(
-                    "parameter {} is there twice in a {}: URI",
+                    "parameter {} is given twice in a {}: URI",
                     name.escape_debug(),
                     url.scheme()
                 )));
@@ -73,7 +73,7 @@ impl Parameters {
         match self.take("AUTH").as_deref() {
             None | Some("specified") => Ok(false),
             Some("implicit") => Ok(true),
-            Some(_) => Err(invalid("AUTH is specified (the usual) or implicit")),
+            Some(_) => Err(invalid("AUTH must be specified (the default) or implicit")),
         }
     }
 
@@ -82,7 +82,7 @@ impl Parameters {
         match names.iter().find(|name| self.values.contains_key(**name)) {
             None => Ok(()),
             Some(name) => Err(invalid(format!(
-                "{name} contradicts AUTH=implicit, with which the coordinators' own credentials are used"
+                "{name} conflicts with AUTH=implicit, which uses the coordinators' own credentials"
             ))),
         }
     }

@@ -51,12 +51,12 @@ fn attributes(text: &str, separator: char) -> Result<BTreeMap<String, String>, F
     for part in text.split(separator).filter(|part| !part.is_empty()) {
         let (name, value) = part
             .split_once('=')
-            .ok_or_else(|| invalid("a pkcs11: URI consists of NAME=VALUE"))?;
+            .ok_or_else(|| invalid("a pkcs11: URI must consist of NAME=VALUE pairs"))?;
         let value = percent_decode_str(value).decode_utf8();
         let value = value.map_err(|_| invalid("the values of a pkcs11: URI must be UTF-8"))?;
         if found.insert(name.to_owned(), value.into_owned()).is_some() {
             return Err(invalid(format!(
-                "{} is there twice in a pkcs11: URI",
+                "{} is given twice in a pkcs11: URI",
                 name.escape_debug()
             )));
         }
@@ -87,7 +87,7 @@ impl TokenKey {
                 }
                 _ => {
                     return Err(invalid(
-                        "a pkcs11: URI needs pin-value or pin-source, and not both",
+                        "a pkcs11: URI needs pin-value or pin-source, but not both",
                     ));
                 }
             },
@@ -183,11 +183,11 @@ impl TokenKey {
         };
         let session = library
             .open_ro_session(slot)
-            .map_err(|error| self.fault("no session", &error))?;
+            .map_err(|error| self.fault("cannot open a session", &error))?;
         let pin = AuthPin::new(pin.as_str().into());
         match session.login(UserType::User, Some(&pin)) {
             Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(session),
-            Err(error) => Err(self.fault("the login is refused", &error)),
+            Err(error) => Err(self.fault("the login was refused", &error)),
         }
     }
 
@@ -236,7 +236,7 @@ impl Kms for Token {
             let mut iv = [0u8; IV];
             env.entropy.fill(&mut iv);
             token.with_key(&env, |session, key| {
-                let failed = |error| token.fault("wrapping a key fails", &error);
+                let failed = |error| token.fault("cannot wrap a key", &error);
                 let mut used = iv;
                 let parameters = GcmParams::new(&mut used, context.as_bytes(), TAG_BITS.into());
                 let mechanism = Mechanism::AesGcm(parameters.map_err(failed)?);
@@ -259,7 +259,7 @@ impl Kms for Token {
                 return Ok(UnwrapOutcome::NotMine);
             };
             token.with_key(&env, |session, key| {
-                let failed = |error| token.fault("unwrapping a key fails", &error);
+                let failed = |error| token.fault("cannot unwrap a key", &error);
                 let mut iv = iv.to_vec();
                 let parameters = GcmParams::new(&mut iv, context.as_bytes(), TAG_BITS.into());
                 let mechanism = Mechanism::AesGcm(parameters.map_err(failed)?);

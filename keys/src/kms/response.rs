@@ -23,9 +23,9 @@ impl KmsResponse {
         serde_json::from_slice(&self.body).map_err(|_| {
             Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("{who} gave an answer that cannot be understood"),
+                format!("{who} sent a response that cannot be parsed"),
             )
-            .hint("does the URI lead to a service of this kind?")
+            .hint("check that the URI points to this kind of service")
         })
     }
 

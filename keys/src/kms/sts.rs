@@ -16,7 +16,7 @@ const SESSION: &str = "900";
 /// Parses the `ASSUME_ROLE` parameter.
 pub(super) fn read_roles(text: &str) -> Result<Vec<AwsRole>, Fault> {
     AwsRole::parse_chain(text).ok_or_else(|| {
-        invalid("ASSUME_ROLE is ROLE[;external_id=ID], and further ones after commas")
+        invalid("ASSUME_ROLE must be ROLE[;external_id=ID], or a comma-separated list of these")
     })
 }
 
@@ -43,13 +43,13 @@ pub(super) async fn assume(
     };
     let answer = kms_client.ask(&who, &AWS_STS, make).await?;
     if !answer.is_success() {
-        return Err(refused(&who, "give a role", &AWS_STS, &answer));
+        return Err(refused(&who, "assume a role", &AWS_STS, &answer));
     }
     let text = std::str::from_utf8(&answer.body).unwrap_or_default();
     let assumed: AssumeRoleResponse = quick_xml::de::from_str(text).map_err(|_| {
         Fault::new(
             ErrorCode::FailedPrecondition,
-            format!("{who} gave an answer that cannot be understood"),
+            format!("{who} sent a response that cannot be parsed"),
         )
     })?;
     let session = assumed.into_credentials();

@@ -101,7 +101,7 @@ fn path_of(url: &Url) -> Result<String, Fault> {
     let decoded = decoded.trim_end_matches('/');
     match decoded.is_empty() || decoded.chars().any(|c| c.is_control() || c.is_whitespace()) {
         false => Ok(decoded.to_owned()),
-        true => Err(invalid(format!("a {}: URI names a key", url.scheme()))),
+        true => Err(invalid(format!("a {}: URI must name a key", url.scheme()))),
     }
 }
 
@@ -126,9 +126,11 @@ impl FromStr for KmsUri {
         if text.starts_with("pkcs11:") {
             return pkcs11(text);
         }
-        let url = Url::parse(text).map_err(|_| invalid("a KMS key is named by a URI"))?;
+        let url = Url::parse(text).map_err(|_| invalid("a KMS key must be given as a URI"))?;
         if !url.username().is_empty() || url.password().is_some() || url.fragment().is_some() {
-            return Err(invalid("a KMS URI takes no user, password or fragment"));
+            return Err(invalid(
+                "a KMS URI cannot have a user, password or fragment",
+            ));
         }
         let mut parameters = Parameters::read(&url)?;
         let (kind, label, service) = match url.scheme() {
@@ -154,13 +156,13 @@ impl FromStr for KmsUri {
             "external" => {
                 return Err(Fault::new(
                     ErrorCode::Unsupported,
-                    "KMS keys are not read from external connections",
+                    "an external connection cannot be used as a KMS key",
                 )
                 .hint("give the key's own URI"));
             }
             other => {
                 return Err(invalid(format!(
-                    "no key management service is named by \"{}:\"",
+                    "\"{}:\" is not a known key management service",
                     other.escape_debug()
                 )));
             }
@@ -189,7 +191,7 @@ fn pkcs11(text: &str) -> Result<KmsUri, Fault> {
 fn pkcs11(_text: &str) -> Result<KmsUri, Fault> {
     Err(Fault::new(
         ErrorCode::Unsupported,
-        "this build does not know PKCS#11 tokens",
+        "this build does not support PKCS#11 tokens",
     )
     .hint("build holdfast with `--features pkcs11`"))
 }
@@ -239,10 +241,10 @@ mod tests {
     #[test]
     fn what_is_unknown_missing_or_contradictory_is_an_error() {
         for (text, why) in [
-            ("", "named by a URI"),
-            ("alias/backup", "named by a URI"),
-            ("s3://bucket/key", "no key management service"),
-            ("external://kms", "external connections"),
+            ("", "must be given as a URI"),
+            ("alias/backup", "must be given as a URI"),
+            ("s3://bucket/key", "not a known key management service"),
+            ("external://kms", "external connection"),
             (
                 "aws:///k?AWS_ACCESS_KEY_ID=a&AWS_SECRET_ACCESS_KEY=hunter2",
                 "REGION",
@@ -250,17 +252,17 @@ mod tests {
             ("aws:///k?REGION=r", "AWS_ACCESS_KEY_ID"),
             (
                 "aws:///k?REGION=r&AUTH=implicit&AWS_SECRET_ACCESS_KEY=hunter2",
-                "contradicts",
+                "conflicts with",
             ),
-            ("aws:///k?REGION=r&AUTH=hunter2", "AUTH is"),
+            ("aws:///k?REGION=r&AUTH=hunter2", "AUTH must be"),
             (
                 "aws:///k?REGION=r&AUTH=implicit&hunter=2",
                 "unknown parameter hunter",
             ),
             ("aws:///k?REGION=r&REGION=q&AUTH=implicit", "twice"),
             ("aws://host/k?REGION=r&AUTH=implicit", "three slashes"),
-            ("aws:///?REGION=r&AUTH=implicit", "names a key"),
-            ("aws://hunter2:x@/k", "named by a URI"),
+            ("aws:///?REGION=r&AUTH=implicit", "must name a key"),
+            ("aws://hunter2:x@/k", "must be given as a URI"),
             ("vault://h/transit/k", "VAULT_TOKEN"),
             ("vault://h/k?VAULT_TOKEN=hunter2", "mount"),
             ("vault:///transit/k?VAULT_TOKEN=hunter2", "host"),
@@ -292,7 +294,7 @@ mod tests {
             ),
             (
                 "azure-kms:///k/v?AZURE_VAULT_NAME=v&AUTH=implicit&AZURE_CLIENT_SECRET=hunter2",
-                "contradicts",
+                "conflicts with",
             ),
             (
                 "azure-kms:///k/v?AZURE_VAULT_NAME=v&AUTH=implicit&AZURE_ENVIRONMENT=hunter2",

@@ -55,16 +55,16 @@ impl VaultKey {
     ) -> Result<Self, Fault> {
         let host = url.host_str().unwrap_or_default();
         if host.is_empty() {
-            return Err(invalid(
-                "a vault: URI names the host that the service runs on",
-            ));
+            return Err(invalid("a vault: URI must name the service's host"));
         }
         let authority = match url.port() {
             Some(port) => format!("{host}:{port}"),
             None => host.to_owned(),
         };
         let (mount, key) = path.rsplit_once('/').ok_or_else(|| {
-            invalid("a vault: URI names the engine's mount and the key: vault://HOST/transit/KEY")
+            invalid(
+                "a vault: URI must name the engine's mount and the key: vault://HOST/transit/KEY",
+            )
         })?;
         let is_name = |text: &str| {
             !text.is_empty()
@@ -75,13 +75,17 @@ impl VaultKey {
         };
         if !is_name(mount) || !is_name(key) {
             return Err(invalid(
-                "the mount and the key of a vault: URI consist of letters, digits, - _ and .",
+                "the mount and the key in a vault: URI may contain only letters, digits, - _ and .",
             ));
         }
         let is_tls = match parameters.take("VAULT_TLS").as_deref() {
             None | Some("require") => true,
             Some("disable") => false,
-            Some(_) => return Err(invalid("VAULT_TLS is require (the usual) or disable")),
+            Some(_) => {
+                return Err(invalid(
+                    "VAULT_TLS must be require (the default) or disable",
+                ));
+            }
         };
         let names = [
             "VAULT_TOKEN",
@@ -98,7 +102,7 @@ impl VaultKey {
                 parameters.take("VAULT_ROLE_ID"),
             ) {
                 (Some(_), Some(_)) => {
-                    return Err(invalid("VAULT_TOKEN or VAULT_ROLE_ID, and not both"));
+                    return Err(invalid("give VAULT_TOKEN or VAULT_ROLE_ID, but not both"));
                 }
                 (Some(token), None) => VaultLogin::Token(token),
                 (None, Some(role)) => VaultLogin::AppRole {
@@ -164,7 +168,7 @@ impl VaultKey {
                         ErrorCode::FailedPrecondition,
                         "the coordinator has no VAULT_TOKEN in its environment",
                     )
-                    .hint("start it with one, or give a token or an AppRole with the URI")
+                    .hint("start it with VAULT_TOKEN set, or give a token or an AppRole in the URI")
                 })?)
             }
             other => other.clone(),
@@ -236,12 +240,20 @@ impl Vault {
                 let path = format!("auth/{mount}/login");
                 let response = self.post(&path, None, &body).await?;
                 if !response.is_success() {
-                    return Err(refused(&label, "log the role in", &VAULT, &response));
+                    return Err(refused(
+                        &label,
+                        "accept the AppRole login",
+                        &VAULT,
+                        &response,
+                    ));
                 }
                 let logged: LoginResponse = response.json(&label)?;
                 Ok(Arc::new(logged.auth.client_token))
             }
-            VaultLogin::Implicit => Err(Fault::new(ErrorCode::Internal, "no token was looked for")),
+            VaultLogin::Implicit => Err(Fault::new(
+                ErrorCode::Internal,
+                "the implicit token was not looked up",
+            )),
         }
     }
 

@@ -17,7 +17,8 @@ use crate::places::{LOG_SOURCE, LOG_SPARE, server_address};
 use crate::script::surely;
 use crate::trace;
 
-const NAMED: &str = "a restore is refused only for objects that it asks for and that the backup does not tell of, and names them";
+const NAMED: &str =
+    "a restore is refused only for requested objects that the backup lacks, and names them";
 
 /// The part of the logged source that is restored.
 enum RestoreScope {
@@ -39,7 +40,7 @@ impl Audit<'_> {
         let answer = self.submit_log_restore(&name, chain, at, &target).await?;
         let answer = answer.map_err(|fault| {
             Failure::Liveness(format!(
-                "L1: {what} is refused, with nothing failing any more: {fault}"
+                "L1: {what} was refused after all faults were healed: {fault}"
             ))
         })?;
         self.script.succeed(answer.job, &what).await?;
@@ -107,7 +108,7 @@ impl Audit<'_> {
                 }
                 _ if is_terminal(&seen) => {
                     return Err(Failure::Liveness(format!(
-                        "L1: {what}, with nothing failing any more, ended {}: {:?}",
+                        "L1: after all faults were healed, {what} ended as {}: {:?}",
                         seen.state, seen.error
                     )));
                 }
@@ -198,7 +199,7 @@ impl Audit<'_> {
             let at = position(source, &restored);
             let seen = format!("{what}, server {region} at {at}");
             if !restored.is_published {
-                return Err(broken(format!("{seen}: it is not there")));
+                return Err(broken(format!("{seen}: it is missing")));
             }
             let mut expected = self.named(&source.at(at));
             expected.retain(|table, _| tables.contains(table.as_str()));

@@ -125,7 +125,7 @@ impl ModelClient {
             Some(slot) => {
                 // Only the coordinators advance a slot, and only to the end of a committed layer.
                 let seen = format!(
-                    "hold {hold} was moved to {} and is needed from {start}",
+                    "hold {hold} was advanced to {}, but is needed from {start}",
                     slot.confirmed
                 );
                 self.server.violated(seen.clone());
@@ -194,7 +194,7 @@ impl LoggedSource for ModelClient {
             if waited > LONGEST_WAIT {
                 return Err(Fault::new(
                     ErrorCode::Unavailable,
-                    "a transaction does not end",
+                    "a transaction did not end",
                 ));
             }
             tokio::time::sleep(Duration::from_millis(5)).await;

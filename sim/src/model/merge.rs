@@ -22,7 +22,8 @@ use crate::mutant::Mutant;
 const MEMORY: usize = 8 * 1024;
 
 /// The prefix of the error that lists the tables that a layer has only as of its end.
-pub(crate) const UNKNOWN: &str = "the layer does not tell what these tables were then: ";
+pub(crate) const UNKNOWN: &str =
+    "the layer does not record the state of these tables at that time: ";
 
 /// The layers that a restore needs.
 #[derive(Debug)]
@@ -51,7 +52,7 @@ impl RestoreLayers {
                     return Err(Fault::new(
                         ErrorCode::Corrupted,
                         format!(
-                            "a layer starts at {} and the one before ended at {}",
+                            "a layer starts at {}, but the previous one ended at {}",
                             catalog.start, before.end
                         ),
                     ));
@@ -83,7 +84,10 @@ impl RestoreLayers {
     /// names these tables.
     fn check(&self) -> Result<(), Fault> {
         if self.catalogs.is_empty() {
-            return Err(Fault::new(ErrorCode::NotFound, "no layer ends by then"));
+            return Err(Fault::new(
+                ErrorCode::NotFound,
+                "no layer ends by that time",
+            ));
         }
         let unknown = self
             .entries()
@@ -281,7 +285,7 @@ fn over(
                 Some(Op::Delete) => {
                     return Err(Fault::new(
                         ErrorCode::Corrupted,
-                        "a changed row was not there before",
+                        "a changed row has no earlier version",
                     ));
                 }
                 None => *origin = Some(key),
@@ -315,6 +319,6 @@ fn heirs(client: &ModelClient, changed: &NetChanges) -> Result<ChangedKeys, Faul
 fn duplicate_row_error(table: Oid, number: u64) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        format!("row {number} of table {table} is there twice"),
+        format!("row {number} of table {table} appears twice"),
     )
 }

@@ -97,7 +97,10 @@ pub(crate) fn row(tuple: &Tuple) -> Result<(u64, ModelRow), Fault> {
 }
 
 fn malformed() -> Fault {
-    Fault::new(ErrorCode::Corrupted, "a row is not one of the model's")
+    Fault::new(
+        ErrorCode::Corrupted,
+        "a row does not have the model's format",
+    )
 }
 
 /// The number of permanent columns in every table.

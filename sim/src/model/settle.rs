@@ -70,7 +70,7 @@ pub(super) async fn settle(
     }
     Err(Fault::new(
         ErrorCode::Unavailable,
-        "something truncates the model's tables all the time",
+        "the model's tables keep being truncated",
     ))
 }
 
@@ -78,7 +78,10 @@ pub(super) async fn settle(
 fn stale_snapshot_error(layout: &Layout) -> Fault {
     Fault::new(
         ErrorCode::NotFound,
-        format!("table {} was truncated or rewritten after F", layout.name),
+        format!(
+            "table {} was truncated or rewritten after the final snapshot",
+            layout.name
+        ),
     )
 }
 
@@ -385,7 +388,7 @@ fn fix_up(
             _ => {
                 return Err(Fault::new(
                     ErrorCode::Internal,
-                    format!("row {number} was changed before F and is not in it"),
+                    format!("row {number} was changed before the final snapshot, but is not in it"),
                 ));
             }
         };

@@ -25,7 +25,10 @@ pub(super) fn start(
     coordinators: u64,
     servers: &BTreeMap<String, ModelServer>,
 ) {
-    let id = host.name().parse().expect("a host's name is a worker's");
+    let id = host
+        .name()
+        .parse()
+        .expect("a host name is a valid worker name");
     let mut config = WorkerConfig::new(id, coordinator_addresses(coordinators), host.key().clone());
     config.locality = locality(&format!("region={region},zone={zone}"));
     config.slots = SLOTS;

@@ -339,7 +339,7 @@ pub trait LoggedSource: Debug + Send + Sync {
         let _ = (restore, layer_reader);
         Err(Fault::new(
             ErrorCode::Unsupported,
-            "a restore onto this kind of source has no dry run",
+            "this kind of source does not support a dry run of a restore",
         ))
     }
 

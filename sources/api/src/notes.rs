@@ -80,7 +80,7 @@ impl Notes {
             });
         }
         let text = match remedy {
-            Some(remedy) => format!("{what}; to mend it: {remedy}"),
+            Some(remedy) => format!("{what}; to fix it: {remedy}"),
             None => what,
         };
         self.push(text, is_problem);
@@ -103,7 +103,7 @@ impl Notes {
         let alike = notes.iter().filter(|note| note.is_problem == is_problem);
         let text = match alike.count().cmp(&limit) {
             Ordering::Less => text,
-            Ordering::Equal => "there was more to say: see the worker's log".to_owned(),
+            Ordering::Equal => "further notes were omitted: see the worker's log".to_owned(),
             Ordering::Greater => return,
         };
         notes.push(Note { text, is_problem });
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(notes.problem("index i is missing", Some("REINDEX")), Ok(()));
         notes.add("a note");
         let taken = notes.take_all();
-        assert_eq!(taken[0].text, "index i is missing; to mend it: REINDEX");
+        assert_eq!(taken[0].text, "index i is missing; to fix it: REINDEX");
         assert!(taken[0].is_problem && !taken[1].is_problem);
         let fault = Notes::strict().problem("index i is missing", Some("REINDEX"));
         let fault = fault.expect_err("a strict job fails");
@@ -155,7 +155,7 @@ mod tests {
         assert!(
             taken
                 .last()
-                .is_some_and(|last| last.contains("more to say"))
+                .is_some_and(|last| last.contains("further notes were omitted"))
         );
         assert!(notes.is_empty() && other.take().is_empty());
     }

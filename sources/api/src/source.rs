@@ -218,7 +218,7 @@ pub trait SourceFactory: Debug + Send + Sync {
         Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "member {} is of kind {kind}, which this build does not serve",
+                "member {} is of kind {kind}, which this build does not support",
                 member.name
             ),
         ))

@@ -81,7 +81,7 @@ async fn scan(env: &Env, source: &dyn Source, job: JobId, what: &str) -> Result<
     let relations = source.describe(&target, at).await?;
     let relation = relations
         .first()
-        .ok_or_else(|| Fault::new(ErrorCode::NotFound, "the table is not there"))?;
+        .ok_or_else(|| Fault::new(ErrorCode::NotFound, "the table does not exist"))?;
     let window = Window {
         after: None,
         upto: at,

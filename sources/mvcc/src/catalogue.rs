@@ -164,13 +164,13 @@ impl Catalogue {
             Some((id, record)) if record.visibility == Visibility::Restoring(job) => Ok(id),
             Some((_, record)) if record.restored_by == Some(job) => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("table \"{name}\" has been published by job {job} already"),
+                format!("table \"{name}\" has already been published by job {job}"),
             )),
             _ => Err(Fault::new(
                 ErrorCode::NotFound,
-                format!("job {job} has prepared no table \"{name}\""),
+                format!("job {job} has not prepared table \"{name}\""),
             )
-            .hint("prepare the restore first; a restore that was undone cannot go on")),
+            .hint("prepare the restore first; a restore that was undone cannot continue")),
         }
     }
 
@@ -511,7 +511,7 @@ impl Catalogue {
 }
 
 /// The hint for a name that does not exist.
-const LIST: &str = "list what a member holds with `holdfast mvcc status --member HOST:PORT`";
+const LIST: &str = "list a member's contents with `holdfast mvcc status --member HOST:PORT`";
 
 fn no_table(name: &TableName) -> Fault {
     Fault::new(
@@ -559,7 +559,7 @@ fn check_name(what: &str, name: &str, more: &str) -> Result<(), Fault> {
     let shown: String = name.chars().take(MAX_NAME_LENGTH).collect();
     Err(Fault::new(
         ErrorCode::InvalidArgument,
-        format!("{what} \"{}\" is not a legal name", shown.escape_debug()),
+        format!("{what} \"{}\" is not a valid name", shown.escape_debug()),
     )
     .hint(format!(
         "use 1 to {MAX_NAME_LENGTH} letters, digits or '_{more}'"

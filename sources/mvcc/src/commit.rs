@@ -144,7 +144,7 @@ pub(crate) async fn submit(
 fn lost() -> Fault {
     Fault::new(
         ErrorCode::Unknown,
-        "the member stopped before it answered the transaction",
+        "the member stopped before it reported the outcome of the transaction",
     )
 }
 
@@ -157,7 +157,7 @@ fn commit_group(writer: &mut Writer, group: Vec<PendingCommit>, reserve: u64) {
             ErrorCode::StorageFull,
             format!("the member's disk has {available} bytes left; {reserve} are kept in reserve"),
         )
-        .hint("free or add disk space; reads go on meanwhile"))
+        .hint("free or add disk space; reads still work"))
     });
     if let Err(fault) = room {
         return answer_all(group, &fault);
@@ -252,7 +252,7 @@ impl<'t> GroupCommit<'t> {
                             mutation.table, since.wall
                         ),
                     );
-                    return Ok(Err(fault.hint("read again, and try again")));
+                    return Ok(Err(fault.hint("read the row again and retry")));
                 }
             }
         }

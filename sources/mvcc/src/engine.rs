@@ -193,7 +193,7 @@ fn fault(path: &str, error: &redb::Error) -> Fault {
         .hint("restore the member from a backup"),
         redb::Error::PreviousIo | redb::Error::DatabaseClosed => Fault::new(
             ErrorCode::Unavailable,
-            format!("the member's store {path} is being opened again after an i/o error"),
+            format!("the member's store {path} is being reopened after an I/O error"),
         ),
         other => Fault::new(
             ErrorCode::Internal,

@@ -73,7 +73,7 @@ impl SourceFactory for MvccFactory {
             }
             other => Err(Fault::new(
                 ErrorCode::Unsupported,
-                format!("this build serves no source of kind {other}"),
+                format!("this build does not support sources of kind {other}"),
             )),
         }
     }

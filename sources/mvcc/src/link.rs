@@ -119,7 +119,7 @@ impl MemberConnection {
         Fault::new(
             code,
             format!(
-                "{} {UNREACHED}: it did not answer for {} s",
+                "{} {UNREACHED}: it did not respond for {} s",
                 self.label,
                 limit.as_secs()
             ),
@@ -169,7 +169,7 @@ impl MemberConnection {
                 None => {
                     return Err(Fault::new(
                         ErrorCode::Unavailable,
-                        format!("{} ended a read within a key", self.label),
+                        format!("{} ended a read in the middle of a key", self.label),
                     ));
                 }
                 Some(batch) => {
@@ -181,7 +181,7 @@ impl MemberConnection {
                     if length > MAX_BATCH_LENGTH {
                         return Err(Fault::new(
                             ErrorCode::FailedPrecondition,
-                            format!("{} sends one key without an end", self.label),
+                            format!("{} sent too much data for one key", self.label),
                         ));
                     }
                     if !batch.continues && !rows.is_empty() {

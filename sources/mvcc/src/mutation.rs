@@ -76,14 +76,14 @@ pub(crate) fn check_row(table: &TableName, key: &[u8], value: Option<&[u8]>) -> 
     } else if key.len() > MAX_KEY_LENGTH {
         (
             format!(
-                "has a key of {} bytes; at most {MAX_KEY_LENGTH} are stored",
+                "has a key of {} bytes; the limit is {MAX_KEY_LENGTH}",
                 key.len()
             ),
             "use a shorter key",
         )
     } else if length > MAX_ROW_LENGTH {
         (
-            format!("has {length} bytes; at most {MAX_ROW_LENGTH} are stored"),
+            format!("has {length} bytes; the limit is {MAX_ROW_LENGTH}"),
             "split the row",
         )
     } else {
@@ -110,9 +110,7 @@ pub(crate) fn check_transaction(mutations: &[Mutation]) -> Result<usize, Fault> 
     if total > MAX_TRANSACTION_LENGTH {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!(
-                "the transaction has {total} bytes; at most {MAX_TRANSACTION_LENGTH} are taken"
-            ),
+            format!("the transaction has {total} bytes; the limit is {MAX_TRANSACTION_LENGTH}"),
         )
         .hint("split it"));
     }

@@ -47,7 +47,7 @@ pub(crate) fn hlc(position: Position) -> Result<Hlc, Fault> {
         Position::Hlc(hlc) => Ok(hlc),
         other => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("position {other} is not one of an mvcc source"),
+            format!("{other} is not a position of an mvcc source"),
         )),
     }
 }

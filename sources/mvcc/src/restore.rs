@@ -188,7 +188,7 @@ impl MvccStore {
             let Some((relation, record)) = found else {
                 return Err(Fault::new(
                     ErrorCode::NotFound,
-                    format!("job {job} has prepared no table \"{table}\""),
+                    format!("job {job} has not prepared table \"{table}\""),
                 ));
             };
             if record.visibility == Visibility::Restoring(job) {

@@ -116,7 +116,7 @@ impl MvccStore {
                 disk.create_dir_all(&directory).map_err(|error| {
                     Fault::new(
                         ErrorCode::Unavailable,
-                        format!("the directory {directory} cannot be made: {error}"),
+                        format!("the directory {directory} cannot be created: {error}"),
                     )
                 })?;
                 let path = format!("{directory}/member.redb");

@@ -112,7 +112,7 @@ pub(crate) fn target_from_wire(
             .map(Target::Tables),
         (false, false) => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            "a target names databases or tables, not both",
+            "a target can name databases or tables, but not both",
         )),
     }
 }

@@ -129,24 +129,27 @@ impl Dsn {
         };
         if host.contains(',') {
             return Err(invalid(
-                "a member is one server, and the connection string names several hosts",
+                "the connection string names several hosts, but a member is one server",
             )
-            .hint("name the one that is meant; servers with databases of their own are members of their own"));
+            .hint(
+                "name one host; register servers that have their own databases as separate members",
+            ));
         }
         if host.starts_with('@') {
             return Err(
-                invalid("the host is a socket without a file, which is not supported")
-                    .hint("name the directory of the server's socket, or its address"),
+                invalid("the host is an abstract Unix socket, which is not supported")
+                    .hint("give the server's socket directory or its address"),
             );
         }
         let port = match take("port").map(|text| text.trim().parse::<u16>()) {
             Some(Ok(port)) if port > 0 => port,
-            Some(_) => return Err(invalid("the port is not a number of 1 to 65535")),
+            Some(_) => return Err(invalid("the port must be a number from 1 to 65535")),
             None => DEFAULT_PORT,
         };
         let user = take("user").ok_or_else(|| {
             invalid("the connection string names no role").hint(
-                "write postgres://ROLE@HOST/DATABASE: no role is guessed from the system's user",
+                "write postgres://ROLE@HOST/DATABASE: the role does not default to the operating \
+                 system user",
             )
         })?;
         let root_certificates = take("sslrootcert");
@@ -157,7 +160,7 @@ impl Dsn {
             Some("require") => Binding::Require,
             Some(_) => {
                 return Err(invalid(
-                    "channel_binding is one of disable, prefer, require",
+                    "channel_binding must be one of disable, prefer, require",
                 ));
             }
         };
@@ -165,7 +168,7 @@ impl Dsn {
             // As in libpq, a value of zero or less counts as unset.
             Some(Ok(..=0)) | None => CONNECT_TIMEOUT,
             Some(Ok(seconds)) => Duration::from_secs(u64::from(seconds.unsigned_abs())),
-            Some(Err(_)) => return Err(invalid("connect_timeout is not a number of seconds")),
+            Some(Err(_)) => return Err(invalid("connect_timeout must be a number of seconds")),
         };
         let dsn = Self {
             host: match host.starts_with('/') {
@@ -208,7 +211,7 @@ fn tls_mode(mode: Option<&str>, root: Option<&str>) -> Result<TlsMode, Fault> {
         Some("verify-full") => TlsMode::VerifyFull,
         Some(_) => {
             return Err(invalid(
-                "sslmode is one of disable, prefer, require, verify-ca, verify-full",
+                "sslmode must be one of disable, prefer, require, verify-ca, verify-full",
             ));
         }
     })

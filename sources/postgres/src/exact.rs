@@ -220,12 +220,8 @@ pub async fn log_end(session: &Session) -> Result<Lsn, Fault> {
 
 /// Parses an LSN that the server returned.
 pub(crate) fn parse_lsn(text: Option<&str>) -> Result<Lsn, Fault> {
-    text.and_then(|text| text.parse().ok()).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::Internal,
-            "the server gave no position in its log",
-        )
-    })
+    text.and_then(|text| text.parse().ok())
+        .ok_or_else(|| Fault::new(ErrorCode::Internal, "the server returned no WAL position"))
 }
 
 /// A relation that was truncated, rewritten or dropped after the session's snapshot.

@@ -136,7 +136,12 @@ pub async fn capture(session: &Session) -> Result<Vec<Expression>, Fault> {
         "d.classid::pg_catalog.oid, d.objid, t.home_class::pg_catalog.oid, t.home, u.uses, u.schemas, {OWNERS_PATH}"
     );
     let sql = statement(session.info().major(), &columns, "");
-    let rows = ask(session, "cannot list what expressions use", &sql).await?;
+    let rows = ask(
+        session,
+        "cannot list the objects that expressions use",
+        &sql,
+    )
+    .await?;
     let expression = |row: &crate::text_row::TextRow| {
         Ok(Expression {
             catalog: row.oid(0)?,
@@ -185,7 +190,7 @@ pub(crate) async fn uses_in_current_transaction(
 
 async fn all_uses(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> {
     let mut uses = BTreeSet::new();
-    for row in ask(session, "cannot read what an object uses", sql).await? {
+    for row in ask(session, "cannot read the dependencies of an object", sql).await? {
         uses.extend(row.list(0)?);
     }
     Ok(uses)

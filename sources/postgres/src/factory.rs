@@ -134,7 +134,7 @@ pub fn address(name: &str, text: &str) -> Result<Dsn, Fault> {
         Fault::new(
             ErrorCode::InvalidArgument,
             format!(
-                "the address of member {} has {what} in it",
+                "the address of member {} contains {what}",
                 name.escape_debug()
             ),
         )
@@ -146,12 +146,16 @@ pub fn address(name: &str, text: &str) -> Result<Dsn, Fault> {
         ))
     })?;
     if dsn.password.is_some() {
-        return Err(refused("a password")
-            .hint("give the password apart from the connection string: it is kept sealed"));
+        return Err(refused("a password").hint(
+            "give the password separately from the connection string, so that it is stored \
+             encrypted",
+        ));
     }
     let is_text = |key: &Secret| key.expose().contains("PRIVATE KEY");
     if dsn.client_key.as_ref().is_some_and(is_text) {
-        return Err(refused("a private key").hint("name a file on the workers with sslkey"));
+        return Err(
+            refused("a private key").hint("set sslkey to the path of a file on the workers")
+        );
     }
     Ok(dsn)
 }

@@ -34,7 +34,7 @@ pub async fn fingerprint(
         return Err(Fault::new(
             ErrorCode::InvalidArgument,
             format!(
-                "rows are summed in a session for data ({:?})",
+                "row checksums need a data session, not this one ({:?})",
                 Purpose::Data
             ),
         ));

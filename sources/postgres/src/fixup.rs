@@ -173,7 +173,7 @@ pub async fn fix_up(
 }
 
 fn lost() -> Fault {
-    Fault::new(ErrorCode::Internal, "a sorter is gone after an error")
+    Fault::new(ErrorCode::Internal, "a sorter is unusable after an error")
 }
 
 /// Checks that a relation that this transaction has read or locked is still the one in its
@@ -217,11 +217,11 @@ fn moved(layout: &Layout) -> Fault {
     Fault::new(
         ErrorCode::HistoryGone,
         format!(
-            "{} was truncated, rewritten, renamed or dropped after the snapshot that it was to be read under",
+            "{} was truncated, rewritten, renamed or dropped after its snapshot was taken",
             layout.display_name()
         ),
     )
-    .hint("the finish is repeated under a newer snapshot")
+    .hint("the final step is retried with a newer snapshot")
 }
 
 /// Returns the next batch of rows to reread, all from one relation.
@@ -306,7 +306,7 @@ async fn reread(
     let missing = pending_keys.len();
     Err(Fault::new(
         ErrorCode::Internal,
-        format!("{missing} rows that were changed before the snapshot are not in it"),
+        format!("{missing} rows that were changed before the snapshot are missing from it"),
     ))
 }
 
@@ -405,7 +405,7 @@ async fn key_operators(session: &Session, layout: &Layout) -> Result<Vec<String>
         ErrorCode::HistoryGone,
         format!("the primary key of {} was changed", layout.display_name()),
     )
-    .hint("the finish is repeated under a newer snapshot"))
+    .hint("the final step is retried with a newer snapshot"))
 }
 
 /// Converts a result row to its stored form.

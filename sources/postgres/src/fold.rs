@@ -210,7 +210,7 @@ impl Fold {
 fn wrong_kind() -> Fault {
     Fault::new(
         holdfast_types::ErrorCode::Internal,
-        "a fold was ended in a way that it was not begun for",
+        "a fold was finished in a different mode than it was started in",
     )
 }
 

@@ -58,7 +58,7 @@ impl HoldNames {
         if tag.is_empty() || tag.len() > LONGEST_TAG || !tag.bytes().all(fits) {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                "a hold's tag is of 1 to 40 lower-case letters, digits and underscores",
+                "a hold's tag must have 1 to 40 lower-case letters, digits and underscores",
             ));
         }
         Ok(Self {

@@ -111,10 +111,7 @@ pub(crate) fn key_into(row: &[u8], columns: &[usize], key: &mut Vec<u8>) -> Resu
 }
 
 fn missing() -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        "a row has no value in a column of its key",
-    )
+    Fault::new(ErrorCode::Corrupted, "a row has no value in a key column")
 }
 
 #[cfg(test)]

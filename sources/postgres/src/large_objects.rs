@@ -91,7 +91,7 @@ async fn rights(session: &Session, oid: Oid) -> Result<Vec<Grant>, Fault> {
         "SELECT CASE x.grantee WHEN 0 THEN NULL ELSE pg_get_userbyid(x.grantee) END, x.privilege_type, x.is_grantable \
          FROM pg_catalog.pg_largeobject_metadata AS m, aclexplode(m.lomacl) AS x WHERE m.oid = {oid} ORDER BY 1, 2, 3"
     );
-    let rows = ask(session, "cannot read rights on large objects", &sql).await?;
+    let rows = ask(session, "cannot read privileges on large objects", &sql).await?;
     Ok(rows
         .into_iter()
         .map(|row| Grant {
@@ -110,7 +110,7 @@ async fn rights(session: &Session, oid: Oid) -> Result<Vec<Grant>, Fault> {
 pub async fn can_read_pages(session: &Session) -> Result<bool, Fault> {
     let rows = ask(
         session,
-        "cannot read rights",
+        "cannot read privileges",
         "SELECT has_table_privilege('pg_catalog.pg_largeobject', 'SELECT')",
     )
     .await?;
@@ -255,7 +255,7 @@ async fn create(
                 sql += &format!("{statement};");
             }
         }
-        run(session, &format!("cannot make large object {oid}"), &sql).await?;
+        run(session, &format!("cannot create large object {oid}"), &sql).await?;
     }
     Ok(())
 }

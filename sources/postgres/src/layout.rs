@@ -48,7 +48,7 @@ pub struct ParseLsnError;
 
 impl fmt::Display for ParseLsnError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not a position in a write-ahead log, such as 16/B374D848")
+        f.write_str("not a WAL position, such as 16/B374D848")
     }
 }
 
@@ -192,7 +192,7 @@ impl Handling {
 impl fmt::Display for Handling {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Keyed => "page ranges, made exact by its changes",
+            Self::Keyed => "copied in page ranges, made consistent from the WAL",
             Self::Whole(reason) => match reason {
                 WholeReason::NoKey => "copied whole: no primary key",
                 WholeReason::DeferrableKey => "copied whole: its primary key is deferrable",
@@ -200,8 +200,12 @@ impl fmt::Display for Handling {
                 WholeReason::IdentityIndex => "copied whole: replica identity using an index",
                 WholeReason::IdentityNothing => "copied whole: replica identity nothing",
                 WholeReason::Unlogged => "copied whole: unlogged",
-                WholeReason::ExtensionConfiguration => "copied whole: settings of an extension",
-                WholeReason::ColumnForm => "copied whole: the form of a column's type",
+                WholeReason::ExtensionConfiguration => {
+                    "copied whole: extension configuration table"
+                }
+                WholeReason::ColumnForm => {
+                    "copied whole: a column's type has a different format in the WAL"
+                }
                 WholeReason::NotOwner => "copied whole: the role does not own it",
                 WholeReason::AccessMethod => "copied whole: not stored in PostgreSQL's heap",
                 WholeReason::SnapshotMode => "copied under the snapshot",
@@ -209,10 +213,8 @@ impl fmt::Display for Handling {
             Self::Definition(reason) => match reason {
                 DefinitionReason::Partitioned => "definition only: rows are in its partitions",
                 DefinitionReason::Foreign => "definition only: rows are on another server",
-                DefinitionReason::MaterializedView => {
-                    "definition only: filled again after a restore"
-                }
-                DefinitionReason::ExtensionMember => "definition only: made by its extension",
+                DefinitionReason::MaterializedView => "definition only: refreshed after a restore",
+                DefinitionReason::ExtensionMember => "definition only: created by its extension",
                 DefinitionReason::UnloggedOnStandby => {
                     "definition only: unlogged, and its rows are on the primary"
                 }

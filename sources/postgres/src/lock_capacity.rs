@@ -29,7 +29,7 @@ impl LockCapacity {
         const SETTINGS: &str = "SELECT pg_catalog.current_setting('max_locks_per_transaction')::int8,
             (SELECT pg_catalog.sum(pg_catalog.current_setting(name)::int8)::int8 FROM pg_catalog.unnest(ARRAY['max_connections',
                 'max_prepared_transactions', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders']) AS name)";
-        let rows = ask(session, "cannot see how many locks there are", SETTINGS).await?;
+        let rows = ask(session, "cannot read the size of the lock table", SETTINGS).await?;
         let number = |column| rows.first().map_or(Ok(0), |row| row.number::<i64>(column));
         let (locks, transactions) = (number(0)?, number(1)?);
         Ok(Self {
@@ -51,7 +51,8 @@ impl LockCapacity {
     fn too_small(&self, fault: Fault, tables: usize) -> Fault {
         let own = i64::try_from(tables).unwrap_or(i64::MAX);
         let locks = own.max(self.locks).saturating_mul(2);
-        let what = "all tables are locked at once, and the server has no room for so many locks";
+        let what =
+            "all tables are locked at once, and the server's lock table is too small for that";
         let fault = fault.context(what).hint(self.mend(locks));
         match own.saturating_mul(2) > self.locks {
             true => Fault {

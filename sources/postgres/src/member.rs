@@ -160,7 +160,7 @@ impl PostgresMember {
         if tag.len() > LONGEST_TAG {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
-                format!("a member's tag has at most {LONGEST_TAG} letters"),
+                format!("a member's tag can have at most {LONGEST_TAG} characters"),
             ));
         }
         HoldNames::new(&tag, Oid(0))?;
@@ -224,7 +224,7 @@ impl PostgresMember {
         let newer = DumpTool::find(&self.env, oldest, self.limits.tools.as_deref()).await;
         newer.map_err(|fault| {
             fault.context(format!(
-                "{count} tables and schemas are left out, more than pg_dump {} can be told of",
+                "{count} tables and schemas are excluded, which is more than pg_dump {} accepts",
                 tool.major
             ))
         })

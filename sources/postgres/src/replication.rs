@@ -89,7 +89,7 @@ impl ReplicationSession {
             Ok(Err(fault)) => Err(Fault::context(fault, dsn)),
             Err(_) => Err(Fault::new(
                 ErrorCode::Unavailable,
-                format!("{dsn} did not answer within {:?}", dsn.connect_timeout),
+                format!("{dsn} did not respond within {:?}", dsn.connect_timeout),
             )),
         }
     }
@@ -114,7 +114,7 @@ impl ReplicationSession {
         let malformed = |_| {
             Fault::new(
                 ErrorCode::Internal,
-                "IDENTIFY_SYSTEM answered in another form",
+                "IDENTIFY_SYSTEM returned an unexpected result",
             )
         };
         Ok(SystemIdentity {
@@ -147,7 +147,7 @@ impl ReplicationSession {
         let consistent_point = field(1).parse().map_err(|_| {
             Fault::new(
                 ErrorCode::Internal,
-                "CREATE_REPLICATION_SLOT answered in another form",
+                "CREATE_REPLICATION_SLOT returned an unexpected result",
             )
         })?;
         Ok(CreatedSlot {
@@ -180,7 +180,7 @@ impl ReplicationSession {
             }
             Err(_) => Err(Fault::new(
                 ErrorCode::DeadlineExceeded,
-                format!("{} did not answer within {deadline:?}", self.dsn),
+                format!("{} did not respond within {deadline:?}", self.dsn),
             )),
         }
     }

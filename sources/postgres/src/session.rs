@@ -78,7 +78,7 @@ impl Session {
             Ok(session) => session,
             Err(_) => Err(Fault::new(
                 ErrorCode::Unavailable,
-                format!("{dsn} did not answer within {:?}", dsn.connect_timeout),
+                format!("{dsn} did not respond within {:?}", dsn.connect_timeout),
             )),
         }
     }

@@ -40,7 +40,7 @@ impl TextRow {
             .ok_or_else(|| {
                 Fault::new(
                     ErrorCode::Internal,
-                    format!("the server's answer has no number in column {column}"),
+                    format!("the query result has no number in column {column}"),
                 )
             })
     }
@@ -57,7 +57,7 @@ impl TextRow {
             Some(text) => parse_list(text).ok_or_else(|| {
                 Fault::new(
                     ErrorCode::Internal,
-                    format!("the server's answer has no list in column {column}"),
+                    format!("the query result has no list in column {column}"),
                 )
             }),
         }

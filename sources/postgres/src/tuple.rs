@@ -137,7 +137,7 @@ pub(crate) fn check(bytes: &[u8], columns: usize) -> Result<bool, Fault> {
     let mut rest = bytes;
     let count = take::<2>(&mut rest).map(i16::from_be_bytes);
     if count.and_then(|count| usize::try_from(count).ok()) != Some(columns) {
-        return Err(malformed("it has another number of columns"));
+        return Err(malformed("it has the wrong number of columns"));
     }
     let mut is_whole = true;
     for _ in 0..columns {

@@ -179,7 +179,7 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
         let given = format!("{command} --passphrase-file {wrong}");
         cli.fails(&given, 4, "the passphrase does not open the chain");
         let given = format!("{command} --kms-file {new}");
-        cli.fails(&given, 4, "is none of the keys that the chain");
+        cli.fails(&given, 4, "is not one of the keys that the chain");
         let given = format!("{} --passphrase-file {pass}", command.replace(&at, &plain));
         cli.fails(&given, 4, "is not encrypted, and a key was given");
     }
@@ -229,7 +229,7 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
     cli.fails(
         &format!("verify --from {at} --kms-file {old}"),
         4,
-        "is none of the keys",
+        "is not one of the keys",
     );
     let shown = cli.succeeds(&format!("keys show {at} --json")).json();
     assert_eq!(shown["number"], 3);

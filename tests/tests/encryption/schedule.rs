@@ -223,7 +223,7 @@ async fn a_run_that_is_due_waits_for_the_kms() {
         line.map(str::to_owned)
     })
     .await;
-    assert!(said.contains("cannot be asked"), "{said}");
+    assert!(said.contains("cannot be reached or is busy"), "{said}");
     assert!(!said.contains(bao.secret()), "{said}");
     let listed = cluster
         .client()

@@ -106,7 +106,7 @@ impl Agent {
         let Some(session) = &self.session else { return };
         let message = v1::WorkerMessage { body: Some(body) };
         if session.outbox.try_send(message).is_err() {
-            warn!("the leader does not read this worker's messages, closing the stream");
+            warn!("the leader is not reading this worker's messages, closing the stream");
             self.cut_session();
         }
     }
@@ -203,7 +203,7 @@ impl Agent {
         if !self.held.is_empty() {
             warn!(
                 leases = self.held.len(),
-                "no leader was heard for as long as a lease lasts, stopping all tasks"
+                "no message from a leader for a full lease period, stopping all tasks"
             );
             self.shared.stats.update().fenced += 1;
         }
@@ -283,7 +283,7 @@ impl Agent {
         } else {
             warn!(
                 leases = self.held.len(),
-                "shutting down with leases that were not given back"
+                "shutting down with leases that were not returned"
             );
         }
         self.shared.gate.set(None);
@@ -436,7 +436,9 @@ impl Handler<TaskGone> for Agent {
 pub(super) fn wrong_cluster(mine: ClusterId, theirs: ClusterId) -> Fault {
     Fault::new(
         ErrorCode::WrongCluster,
-        format!("this worker belongs to cluster {mine}, and the leader leads cluster {theirs}"),
+        format!(
+            "this worker belongs to cluster {mine}, but the leader belongs to cluster {theirs}"
+        ),
     )
     .hint("check the coordinator addresses that the worker was started with")
 }

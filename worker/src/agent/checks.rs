@@ -24,7 +24,7 @@ impl Agent {
                 Ok(permit) => Ok((order, permit)),
                 Err(_) => Err(Fault::new(
                     ErrorCode::ResourceExhausted,
-                    format!("this worker looks at {CHECKS} members already"),
+                    format!("this worker is already checking {CHECKS} members"),
                 )
                 .hint("try again in a moment")),
             },
@@ -60,7 +60,7 @@ impl Handler<CheckDone> for Agent {
     fn handle(&mut self, CheckDone(answer): CheckDone, _: &mut Self::Context) {
         if let Err(fault) = &answer.outcome {
             // The requester receives the error.
-            debug!(%fault, "a member cannot be looked at");
+            debug!(%fault, "a member check failed");
         }
         self.check_done(&answer);
     }
@@ -68,13 +68,13 @@ impl Handler<CheckDone> for Agent {
 
 async fn run_check_order(shared: &Core, order: &CheckOrder) -> Result<CheckReport, Fault> {
     let what = match &order.what {
-        CheckWhat::Backup => format!("looking at member {}", order.member.name),
-        CheckWhat::Hold(hold) => format!("looking at hold {hold} on member {}", order.member.name),
-        CheckWhat::AllHolds => format!("looking at the holds on member {}", order.member.name),
-        CheckWhat::Restore(..) => format!("looking at a restore onto member {}", order.member.name),
+        CheckWhat::Backup => format!("checking member {}", order.member.name),
+        CheckWhat::Hold(hold) => format!("checking hold {hold} on member {}", order.member.name),
+        CheckWhat::AllHolds => format!("checking the holds on member {}", order.member.name),
+        CheckWhat::Restore(..) => format!("checking a restore onto member {}", order.member.name),
         CheckWhat::Definitions(..) => "reading the definitions in the backup".to_owned(),
         CheckWhat::Missing(_) | CheckWhat::TakenEndings(..) => {
-            format!("looking for names on member {}", order.member.name)
+            format!("looking up names on member {}", order.member.name)
         }
     };
     let checking = async {
@@ -158,12 +158,12 @@ async fn check_reachable(shared: &Core, order: &CheckOrder) -> Result<MemberChec
     let databases = source.databases(position).await?;
     Ok(MemberCheck {
         server: format!("{} at {}", order.kind, order.member.address),
-        mode: "every backup is of one instant, and history can be kept".to_owned(),
+        mode: "every backup is consistent at one point in time, and history can be kept".to_owned(),
         findings: vec![CheckFinding {
             object: "server".to_owned(),
             level: CheckLevel::Fine,
             what: format!(
-                "answers; it has {} databases, and its clock is at {}",
+                "reachable; it has {} databases, and its clock is at {}",
                 databases.len(),
                 position.time().unwrap_or_default()
             ),
@@ -200,7 +200,7 @@ fn encode(mut report: MemberCheck, max_bytes: usize) -> Bytes {
     report.findings.push(CheckFinding {
         object: "this report".to_owned(),
         level: CheckLevel::Handled,
-        what: format!("{left_out} more findings are left out: it is too long"),
+        what: format!("{left_out} more findings are omitted, because the report is too long"),
         remedy: None,
     });
     to_json(&report)
@@ -234,7 +234,7 @@ mod tests {
         assert!(of(CheckLevel::Handled) > 50 && of(CheckLevel::Fine) == 0);
         let last = read.findings.last().expect("findings");
         assert!(
-            last.what.contains("more findings are left out"),
+            last.what.contains("more findings are omitted"),
             "{}",
             last.what
         );

@@ -53,7 +53,7 @@ impl Gate {
         }
         Err(Fault::new(
             ErrorCode::StaleEpoch,
-            "this worker has not heard from the leader for as long as a lease lasts, and has stopped",
+            "this worker has stopped, because it has not heard from the leader for a full lease period",
         ))
     }
 }

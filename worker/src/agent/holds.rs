@@ -17,12 +17,12 @@ impl Agent {
         let order = match HoldOrder::try_from(wire) {
             Ok(order) => order,
             // Without a valid member, no reply can be built.
-            Err(fault) => return warn!(%fault, "cannot read what is to become of a hold"),
+            Err(fault) => return warn!(%fault, "cannot decode a hold order"),
         };
         let Ok(permit) = Arc::clone(&self.hold_orders).try_acquire_owned() else {
             let fault = Fault::new(
                 ErrorCode::ResourceExhausted,
-                format!("this worker sees to {HOLD_ORDERS} holds already"),
+                format!("this worker is already updating {HOLD_ORDERS} holds"),
             );
             return self.hold_done(&answer(&order, Err(fault)));
         };

@@ -106,7 +106,7 @@ impl Agent {
     fn granted(&mut self, wire: v1::TaskGrant, context: &Context<Self>) {
         let lease = Lease::new(wire.job, wire.task, wire.epoch);
         if self.held.contains_key(&lease) {
-            debug!(%lease, "granted again");
+            debug!(%lease, "ignoring a duplicate grant");
             return;
         }
         let older: Vec<Lease> = self
@@ -148,7 +148,7 @@ impl Agent {
         let lease = Lease::new(stop.job, stop.task, stop.epoch);
         match self.held.get(&lease) {
             Some(held) => {
-                debug!(%lease, reason = stop.reason, "told to stop");
+                debug!(%lease, reason = stop.reason, "the leader asked the task to stop");
                 held.task.stop();
             }
             None => self.release_unheld(lease),

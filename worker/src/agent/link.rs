@@ -77,13 +77,15 @@ impl LeaderLink {
                         warn!(%address, %fault, times, "cannot connect");
                     }
                 }
-                LinkEnd::Unreachable(fault) => debug!(%address, %fault, "no leader here"),
+                LinkEnd::Unreachable(fault) => {
+                    debug!(%address, %fault, "no leader found at this address")
+                }
                 LinkEnd::NotLeader(answer) => {
                     self.finder.redirected(&answer.leader, &answer.coordinators);
                 }
                 LinkEnd::Lost(fault) => warn!(%address, %fault, "lost the leader"),
                 LinkEnd::Dismissed(fault) => {
-                    warn!(%address, %fault, "the leader does not take this worker");
+                    warn!(%address, %fault, "the leader rejected this worker");
                     let retryable = fault.is_retryable();
                     if self.agent.send(Dismissal(fault)).await.is_err() || !retryable {
                         return;
@@ -119,11 +121,11 @@ impl LeaderLink {
             Err(fault) => return LinkEnd::Unreachable(fault),
         };
         let first = tokio::time::timeout(WELCOME_DEADLINE, self.receive(&mut inbound)).await;
-        let welcome = match first.unwrap_or_else(|_| Err(broken("no answer to Hello"))) {
+        let welcome = match first.unwrap_or_else(|_| Err(broken("no response to Hello"))) {
             Ok(Body::Welcome(welcome)) => welcome,
             Ok(Body::NotLeader(answer)) => return LinkEnd::NotLeader(answer),
             Ok(Body::Dismissed(dismissed)) => return LinkEnd::Dismissed(reason(dismissed)),
-            Ok(_) => return LinkEnd::Unreachable(broken("the first answer is not a Welcome")),
+            Ok(_) => return LinkEnd::Unreachable(broken("the first response is not a Welcome")),
             Err(fault) => return LinkEnd::Unreachable(fault),
         };
         if welcome.tls_only {
@@ -174,7 +176,7 @@ impl LeaderLink {
         match tokio::time::timeout(SESSION_DEADLINE, opening).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(status_to_fault(&status, CallKind::Repeatable)),
-            Err(_) => Err(broken("no answer")),
+            Err(_) => Err(broken("no response")),
         }
     }
 
@@ -189,7 +191,7 @@ impl LeaderLink {
         loop {
             let received = tokio::select! {
                 biased;
-                () = cut.cancelled() => return LinkEnd::Lost(broken("the stream was given up")),
+                () = cut.cancelled() => return LinkEnd::Lost(broken("the stream was abandoned")),
                 received = self.receive(inbound) => received,
             };
             let body = match received {

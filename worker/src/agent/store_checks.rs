@@ -24,7 +24,7 @@ impl Agent {
         let Ok(permit) = Arc::clone(&self.checks).try_acquire_owned() else {
             let fault = Fault::new(
                 ErrorCode::ResourceExhausted,
-                format!("this worker looks at {CHECKS} things already"),
+                format!("this worker is already running {CHECKS} checks"),
             )
             .hint("try again in a moment");
             return self.send(Body::StoreCheckDone(failed(question, &fault)));
@@ -39,7 +39,7 @@ impl Agent {
                     let fault = Fault::new(
                         ErrorCode::DeadlineExceeded,
                         format!(
-                            "trying {} out took longer than {} s",
+                            "checking {} took longer than {} s",
                             order.collection,
                             CHECK_DEADLINE.as_secs()
                         ),

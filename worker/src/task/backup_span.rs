@@ -99,7 +99,7 @@ fn next_sequence(sequence: u32) -> Result<u32, Fault> {
     sequence.checked_add(1).ok_or_else(|| {
         Fault::new(
             ErrorCode::ResourceExhausted,
-            "a span has more parts than objects can be numbered",
+            "a span has too many parts to number its objects",
         )
         .hint("use a larger part size")
     })

@@ -211,7 +211,7 @@ impl TaskContext {
             Fault::new(
                 ErrorCode::Internal,
                 format!(
-                    "task {} is about member {index}, which its job has not",
+                    "task {} refers to member {index}, which is not in its job",
                     self.lease()
                 ),
             )

@@ -274,7 +274,7 @@ impl JobLayers {
 fn chain_mismatch_error() -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        "the layers of the restore do not make the chain that it was planned on",
+        "the restore's layers no longer form the chain that it was planned on",
     )
     .hint("list the chain's layers with `holdfast backups show`, and start the restore again")
 }

@@ -258,7 +258,7 @@ fn decode(
         let Some((start, end)) = bounds else {
             return Err(Fault::new(
                 ErrorCode::Corrupted,
-                "a block ends after its file",
+                "a block extends past the end of its file",
             ));
         };
         let mut entries = index.decode(block, file.slice(start..end))?;

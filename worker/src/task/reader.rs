@@ -63,7 +63,7 @@ impl Reader {
             .map_err(|_| {
                 Fault::new(
                     ErrorCode::DeadlineExceeded,
-                    format!("no rows came for {} s", SOURCE_BATCH_DEADLINE.as_secs()),
+                    format!("no rows arrived for {} s", SOURCE_BATCH_DEADLINE.as_secs()),
                 )
             })??;
         let Some(batch) = batch else {
@@ -77,7 +77,7 @@ impl Reader {
         {
             return Err(Fault::new(
                 ErrorCode::Internal,
-                "the source gave a row outside of the range that was read",
+                "the source returned a row outside the requested range",
             ));
         }
         self.rest_bytes = batch.iter().map(|row| row.logical_len() as u64).sum();

@@ -51,7 +51,7 @@ impl Stage for Reporter {
         Ok(answer.await.unwrap_or_else(|_| {
             Ack::Refused(Fault::new(
                 ErrorCode::StaleEpoch,
-                "the lease ended before the report was answered",
+                "the lease ended before the report was acknowledged",
             ))
         }))
     }

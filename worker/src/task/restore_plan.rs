@@ -34,7 +34,7 @@ pub(super) async fn run(
             name: target_name(spec, &held.relation.name),
         })
         .collect();
-    let doing = format!("making the tables on member {}", restored.member.name);
+    let doing = format!("creating the tables on member {}", restored.member.name);
     let job = context.lease().task.job;
     let preparing = source.prepare_restore(job, &tables, spec.into_existing);
     context

@@ -110,7 +110,7 @@ pub(crate) fn gone(name: &str) -> Fault {
         ErrorCode::Unavailable,
         format!("the {name} of the task stopped unexpectedly"),
     )
-    .hint("this is a defect of holdfast: the worker's log holds the panic")
+    .hint("this is a bug in holdfast: the worker's log shows the panic")
     .blame(Party::Worker)
 }
 

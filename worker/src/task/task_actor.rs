@@ -113,7 +113,7 @@ async fn live(task_context: &TaskContext) {
         .await
         .is_err()
     {
-        warn!(lease = %task_context.lease(), "a stage of the task does not end");
+        warn!(lease = %task_context.lease(), "a stage of the task did not stop");
     }
     task_context
         .abort
@@ -147,7 +147,7 @@ async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
         }
     };
     if let Err(halt) = task_context.report(&task_context.reporter(), body).await {
-        debug!(%lease, ?halt, "the last report does not count");
+        debug!(%lease, ?halt, "the final report was not accepted");
     }
 }
 

@@ -172,7 +172,7 @@ fn key_place(key: &[u8], open: u64) -> Result<u64, Fault> {
     let bytes: [u8; 8] = key.try_into().map_err(|_| {
         Fault::new(
             ErrorCode::Internal,
-            "a bound of a verification is not a place in a file list",
+            "a bound of the verification is not an index into a file list",
         )
     })?;
     Ok(u64::from_be_bytes(bytes))
@@ -191,7 +191,7 @@ async fn check(
         return Err(Halt::Failed(Fault::new(
             ErrorCode::Internal,
             format!(
-                "the verification has {} layers, and none {index}",
+                "the verification has {} layers, so there is no layer {index}",
                 spec.layers.len()
             ),
         )));
@@ -318,7 +318,7 @@ async fn listed_between(
             }
             // Only one span counts it.
             Err(fault) if is_damage(&fault) && first >= start => {
-                let lost = format!("{fault}; it lists {count} objects, which were not looked at");
+                let lost = format!("{fault}; it lists {count} objects, which were not checked");
                 found.push((first, ListEntry::Lost(lost)));
             }
             Err(fault) if is_damage(&fault) => {}

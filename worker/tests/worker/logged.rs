@@ -434,14 +434,14 @@ fn a_source_that_breaks_its_contract_is_told_so_and_nothing_counts() {
         let (relations, spans) = job.plan(&mut present).await;
         world.stores.slow_down(Duration::from_millis(1));
         let cases = [
-            (0, Misuse::CutsRow, "cuts a row in two"),
-            (0, Misuse::LeavesOpen, "has not ended an object"),
-            (0, Misuse::HasNoObject, "without having begun an object"),
-            (1, Misuse::StandsStill, "where the span is not"),
-            (0, Misuse::RunsAway, "where the span is not"),
+            (0, Misuse::CutsRow, "split a row in two"),
+            (0, Misuse::LeavesOpen, "without ending its object"),
+            (0, Misuse::HasNoObject, "without beginning an object"),
+            (1, Misuse::StandsStill, "progress outside its span"),
+            (0, Misuse::RunsAway, "progress outside its span"),
             (0, Misuse::LeavesEarly, "left a span before its end"),
-            (0, Misuse::GivesUp, "after a call that it gave up"),
-            (2, Misuse::HasNoCatalog, "without a catalog at the end"),
+            (0, Misuse::GivesUp, "after abandoning a call"),
+            (2, Misuse::HasNoCatalog, "without a final catalog"),
             (2, Misuse::HasSteps, "in more than one step"),
         ];
         for (span, misuse, expected) in cases {
@@ -470,7 +470,7 @@ fn a_source_that_breaks_its_contract_is_told_so_and_nothing_counts() {
         let reports = job.run(&mut present, plan).await;
         let fault = failure(&reports[reports.len() - 1]);
         assert!(
-            fault.message.contains("names no database to settle"),
+            fault.message.contains("has no database to finish"),
             "{fault}"
         );
     });

@@ -86,7 +86,7 @@ fn members_are_looked_at_on_request() {
         world.log.misbehave(Some(Misuse::GoesOn));
         let fault = ask(SourceKind::Postgres).await.expect_err("nobody there");
         assert_eq!(fault.code, ErrorCode::Unavailable);
-        assert!(fault.message.contains("looking at member m1"), "{fault}");
+        assert!(fault.message.contains("checking member m1"), "{fault}");
     });
 }
 

@@ -130,7 +130,7 @@ fn run_image(release: &Release, check: &Path) -> Result<()> {
     let process = &configuration["process"];
     let words = process["args"]
         .as_array()
-        .ok_or("the image starts nothing")?;
+        .ok_or("the image has no command to run")?;
     let words: Vec<_> = words.iter().filter_map(|word| word.as_str()).collect();
     run_command(
         container(&bundle.join("rootfs"), check)

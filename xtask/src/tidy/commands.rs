@@ -23,7 +23,7 @@ pub(super) fn check(tree: &Tree, require_binaries: bool) -> Result<Vec<Finding>>
         } else if require_binaries {
             findings.push(Finding::file(name, "is not built: cargo build"));
         } else {
-            println!("note: {name} is not built, the commands that documents show are not checked");
+            println!("note: {name} is not built, so the commands in the documents are not checked");
         }
     }
     for file in documents(tree) {

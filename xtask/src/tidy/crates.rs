@@ -202,7 +202,7 @@ fn check_edges(edges: &Edges) -> Vec<Finding> {
         for target in targets.iter().filter(|target| reached.contains(**target)) {
             findings.push(Finding::file(
                 from,
-                format!("must never reach {target}, and does"),
+                format!("must not depend on {target}, even indirectly"),
             ));
         }
     }
@@ -214,7 +214,10 @@ fn check_purity(edges: &Edges) -> Vec<Finding> {
     for pure in PURE {
         let reached = closure(edges, &format!("holdfast-{pure}"));
         for bad in IMPURE.iter().filter(|bad| reached.contains(**bad)) {
-            findings.push(Finding::file(pure, format!("is pure, and reaches {bad}")));
+            findings.push(Finding::file(
+                pure,
+                format!("must be pure, but depends on {bad}"),
+            ));
         }
     }
     findings
@@ -274,7 +277,7 @@ mod tests {
         assert!(
             found
                 .iter()
-                .any(|finding| finding.message == "must never reach ledger, and does")
+                .any(|finding| finding.message == "must not depend on ledger, even indirectly")
         );
     }
 

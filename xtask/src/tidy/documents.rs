@@ -43,7 +43,7 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
                     findings.push(Finding::line(
                         &file.path,
                         line,
-                        format!("links to `{target}`, which is not there"),
+                        format!("links to `{target}`, which does not exist"),
                     ));
                 }
             }

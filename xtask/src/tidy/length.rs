@@ -35,7 +35,7 @@ fn check_files(files: &[TextFile], list: &str) -> Vec<Finding> {
             Some((path, Ok(lines))) => {
                 allowed.insert(path, lines);
             }
-            _ => findings.push(Finding::line(LIST, index + 1, "not `path lines`")),
+            _ => findings.push(Finding::line(LIST, index + 1, "expected `path lines`")),
         }
     }
     for file in files.iter().filter(|file| file.is_rust()) {
@@ -43,7 +43,7 @@ fn check_files(files: &[TextFile], list: &str) -> Vec<Finding> {
         match allowed.remove(file.path.as_str()) {
             Some(most) if lines > most => findings.push(Finding::file(
                 &file.path,
-                format!("{lines} lines without tests; its exception in {LIST} is for {most}"),
+                format!("{lines} lines without tests; its exception in {LIST} allows {most}"),
             )),
             Some(_) if lines <= MAX_FILE_LINES => findings.push(Finding::file(
                 &file.path,
@@ -59,7 +59,7 @@ fn check_files(files: &[TextFile], list: &str) -> Vec<Finding> {
     findings.extend(
         allowed
             .into_keys()
-            .map(|path| Finding::file(LIST, format!("{path} is no longer there"))),
+            .map(|path| Finding::file(LIST, format!("{path} no longer exists"))),
     );
     findings
 }

@@ -20,7 +20,7 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
                 findings.push(Finding::line(
                     &file.path,
                     index + 1,
-                    format!("`{directory}` is a directory of one machine"),
+                    format!("`{directory}` is specific to one machine"),
                 ));
             }
         }

@@ -21,7 +21,7 @@ fn check_path(path: &str) -> Option<Finding> {
     let bad = stem.split('/').find(|part| FORBIDDEN.contains(part))?;
     Some(Finding::file(
         path,
-        format!("`{bad}` says nothing about what is in there: name it for the concept"),
+        format!("`{bad}` does not describe the contents: name it for the concept"),
     ))
 }
 

@@ -29,7 +29,8 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
                     &file.path,
                     index + 1,
                     format!(
-                        "names {role}: front ends see ControlApi; roles are started in {}",
+                        "refers to {role}: front ends may only use ControlApi; roles are started \
+                         in {}",
                         WIRING.join(", ")
                     ),
                 ));

@@ -18,7 +18,7 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
                 findings.push(Finding::line(
                     &file.path,
                     index + 1,
-                    format!("unsafe code is only in {}", ALLOWED.join(", ")),
+                    format!("unsafe code is allowed only in {}", ALLOWED.join(", ")),
                 ));
             }
         }

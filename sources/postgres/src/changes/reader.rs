@@ -101,7 +101,7 @@ pub async fn wait_until_flushed(session: &Session, position: Lsn) -> Result<(), 
     waited.await.unwrap_or_else(|_| {
         Err(Fault::new(
             ErrorCode::DeadlineExceeded,
-            format!("the server did not flush its log to {position} within {FLUSH_DEADLINE:?}"),
+            format!("the server did not flush its WAL to {position} within {FLUSH_DEADLINE:?}"),
         ))
     })
 }
@@ -171,7 +171,7 @@ impl ChangeStream {
             let Some(Field::Value(data)) = row.fields().nth(COLUMNS - 1) else {
                 return Err(Fault::new(
                     ErrorCode::Corrupted,
-                    "the change stream has a message without content",
+                    "the change stream has an empty message",
                 ));
             };
             let message = decode(row.bytes().slice_ref(data))?;

@@ -115,7 +115,9 @@ impl Translator {
                 self.last_commit = Some(commit);
                 Ok(open.is_wanted.then_some(Event::Commit(open.transaction)))
             }
-            _ => Err(out_of_order_error("a transaction ends that did not begin")),
+            _ => Err(out_of_order_error(
+                "a transaction ends without having begun",
+            )),
         }
     }
 
@@ -144,7 +146,7 @@ impl Translator {
         let open = self
             .open
             .as_mut()
-            .ok_or_else(|| out_of_order_error("a change is in no transaction"))?;
+            .ok_or_else(|| out_of_order_error("a change is outside any transaction"))?;
         let position = ChangePosition {
             commit: open.transaction.commit,
             ordinal: open.next,
@@ -161,7 +163,11 @@ impl Translator {
     ) -> Result<Option<Event>, Fault> {
         let (position, _, is_wanted) = self.advance()?;
         let layout = match self.shapes.get(&relation) {
-            None => return Err(out_of_order_error("a change comes before its relation")),
+            None => {
+                return Err(out_of_order_error(
+                    "a change arrived before its relation's description",
+                ));
+            }
             Some(LayoutMatch::Reshaped | LayoutMatch::Unplanned) => return Ok(None),
             Some(LayoutMatch::Planned(layout)) => layout,
         };
@@ -241,7 +247,7 @@ fn fits(layout: &Layout, relation: &Relation) -> bool {
 /// that it is reread.
 fn tuple(layout: &Layout, cells: &[Cell], old: Option<&OldRow>) -> Result<Tuple, Fault> {
     if cells.len() != layout.columns.len() {
-        return Err(out_of_order_error("a row has another number of columns"));
+        return Err(out_of_order_error("a row has the wrong number of columns"));
     }
     let fields = layout
         .columns

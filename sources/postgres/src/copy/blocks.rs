@@ -27,7 +27,7 @@ impl CopyBlocks {
     pub fn feed(&mut self, mut block: Bytes) -> Result<Option<Bytes>, Fault> {
         if !self.has_begun && !block.is_empty() {
             let length = header_length(&block)?;
-            block.advance(length.ok_or_else(|| malformed("its header is cut in two"))?);
+            block.advance(length.ok_or_else(|| malformed("its header is split across blocks"))?);
             self.has_begun = true;
         }
         if block.is_empty() {

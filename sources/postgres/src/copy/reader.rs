@@ -76,7 +76,7 @@ impl CopyReader {
                     length
                 }
                 CopyPhase::Ended if self.front().is_empty() => return Ok(None),
-                CopyPhase::Ended => return Err(malformed("bytes follow its end")),
+                CopyPhase::Ended => return Err(malformed("it has trailing bytes")),
             };
             let Some(length) = length else {
                 self.set_aside();
@@ -148,12 +148,12 @@ pub(super) fn header_length(front: &[u8]) -> Result<Option<usize>, Fault> {
         return Ok(None);
     };
     if !front.starts_with(SIGNATURE) {
-        return Err(malformed("it does not begin like one"));
+        return Err(malformed("its signature is not recognised"));
     }
     // The upper half of the flags is critical. Bit 16 means that rows carry OIDs, which PostgreSQL
     // 12 and later never send.
     if rest.get_u32() >> 16 != 0 {
-        return Err(malformed("it has flags that are not known"));
+        return Err(malformed("it has unknown flags"));
     }
     let extension = usize::try_from(rest.get_u32()).unwrap_or(usize::MAX);
     if extension > MAX_EXTENSION {
@@ -179,7 +179,7 @@ fn row_length(
         return Ok(Some(2));
     }
     if usize::try_from(count).ok() != Some(columns) {
-        return Err(malformed("a row has another number of columns"));
+        return Err(malformed("a row has the wrong number of columns"));
     }
     offset = offset.max(2);
     while column < columns {
@@ -240,13 +240,13 @@ fn too_long() -> Fault {
 
 /// Builds the error for a copy that was cut off.
 pub(super) fn stopped() -> Fault {
-    Fault::new(ErrorCode::Unavailable, "the copy stopped before its end")
+    Fault::new(ErrorCode::Unavailable, "the COPY ended early")
 }
 
 pub(super) fn malformed(why: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        format!("the server's binary copy is malformed: {why}"),
+        format!("the server's binary COPY data is malformed: {why}"),
     )
 }
 

@@ -37,7 +37,7 @@ impl CopyWriter {
         if !row.is_whole() {
             return Err(Fault::new(
                 ErrorCode::Internal,
-                "a row with values that are not known cannot be loaded",
+                "a row with unknown values cannot be loaded",
             ));
         }
         self.buffer.put_slice(row.bytes());

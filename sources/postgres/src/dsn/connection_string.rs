@@ -123,7 +123,7 @@ fn url_settings(rest: &str) -> Result<Settings, Fault> {
     let before_slash = rest.split('/').next().unwrap_or_default();
     match before_slash.rfind('@') {
         Some(at) => read_url(rest, at),
-        None => Err(invalid("the connection string has an @ behind its host")
+        None => Err(invalid("the connection string has an @ after the host")
             .hint("write a slash in a password as %2F, a question mark as %3F, and an @ in a name as %40")),
     }
 }
@@ -152,7 +152,7 @@ fn read_url(rest: &str, start: usize) -> Result<Settings, Fault> {
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair
             .split_once('=')
-            .ok_or_else(|| invalid("a setting after the question mark has no value"))?;
+            .ok_or_else(|| invalid("a parameter after the question mark has no value"))?;
         let (name, value) = (decode(name)?, decode(value)?);
         if name == "ssl" && value == "true" {
             settings.insert("sslmode".to_owned(), "require".to_owned());
@@ -171,7 +171,7 @@ fn hosts_and_ports(servers: &str) -> Result<(String, String), Fault> {
             Some(bracketed) => {
                 let (host, after) = bracketed
                     .split_once(']')
-                    .ok_or_else(|| invalid("an address in brackets is not closed"))?;
+                    .ok_or_else(|| invalid("an address in brackets has no closing bracket"))?;
                 match after.strip_prefix(':') {
                     Some(port) => (host, port),
                     None if after.is_empty() => (host, ""),
@@ -184,9 +184,7 @@ fn hosts_and_ports(servers: &str) -> Result<(String, String), Fault> {
             }
             None => match server.rsplit_once(':') {
                 Some((host, _)) if host.contains(':') => {
-                    return Err(invalid(
-                        "an address with colons must stand in brackets: [::1]",
-                    ));
+                    return Err(invalid("an address with colons must be in brackets: [::1]"));
                 }
                 Some(host_and_port) => host_and_port,
                 None => (server, ""),
@@ -208,7 +206,7 @@ fn decode(text: &str) -> Result<String, Fault> {
     }
     let bytes: Vec<u8> = percent_encoding::percent_decode_str(text).collect();
     if bytes.contains(&0) {
-        return Err(invalid("the connection string holds a zero byte"));
+        return Err(invalid("the connection string contains a zero byte"));
     }
     String::from_utf8(bytes).map_err(|_| invalid("the connection string is not UTF-8"))
 }
@@ -217,7 +215,7 @@ fn decode(text: &str) -> Result<String, Fault> {
 fn pair_settings(text: &str) -> Result<Settings, Fault> {
     let wrong = || {
         invalid("the connection string is neither postgres://ROLE@HOST/DATABASE nor \"host=HOST user=ROLE\"")
-            .hint("write a value that has blanks in it in single quotes: password='a b'")
+            .hint("put a value that contains spaces in single quotes: password='a b'")
     };
     let mut settings = Settings::new();
     let mut rest = text.chars().peekable();

@@ -119,12 +119,12 @@ pub fn find(name: &str) -> Option<&'static Keyword> {
 #[must_use]
 pub fn unknown(name: &str) -> Fault {
     let fault = invalid(format!(
-        "\"{}\" is no keyword of a connection string",
+        "\"{}\" is not a connection string keyword",
         name.escape_debug()
     ));
     match nearest(name) {
         Some(near) => fault.hint(format!("did you mean {near}?")),
-        None => fault.hint("the keywords are those of libpq: host, port, user, dbname, sslmode …"),
+        None => fault.hint("use the keywords of libpq: host, port, user, dbname, sslmode …"),
     }
 }
 
@@ -151,21 +151,21 @@ pub fn loss(name: &str, value: &str) -> Option<&'static str> {
     }
     Some(match name {
         "service" | "servicefile" | "passfile" => {
-            "only the command line reads such files, on the machine where it runs"
+            "only the command-line client reads these files, on its own machine"
         }
-        "require_auth" => "the way in which the server lets the role in is not checked",
+        "require_auth" => "the server's authentication method is not checked",
         "requirepeer" => "the owner of the server's socket is not checked",
-        "sslcrl" | "sslcrldir" => "revoked certificates are not recognised",
+        "sslcrl" | "sslcrldir" => "certificate revocation is not checked",
         "sslcertmode" if value == "require" => {
-            "a server that asks for no client certificate is accepted too"
+            "a server that does not request a client certificate is also accepted"
         }
         "sslpassword" => "private keys with a passphrase cannot be read",
         "ssl_min_protocol_version" if value.eq_ignore_ascii_case("TLSv1.3") => {
-            "TLS 1.2 is accepted too"
+            "TLS 1.2 is also accepted"
         }
-        "scram_client_key" | "scram_server_key" => "a login takes the password itself",
+        "scram_client_key" | "scram_server_key" => "logging in requires the password itself",
         "oauth_client_id" | "oauth_client_secret" | "oauth_issuer" | "oauth_scope" => {
-            "there are no logins by OAuth"
+            "OAuth login is not available"
         }
         _ => return None,
     })
@@ -179,7 +179,7 @@ pub fn check_unused(name: &str, value: &str) -> Result<(), Fault> {
     match loss(name, value) {
         None => Ok(()),
         Some(loss) => Err(invalid(format!("{name} is not supported: {loss}"))
-            .hint("leave it out of the connection string or the service")),
+            .hint("remove it from the connection string or the service definition")),
     }
 }
 

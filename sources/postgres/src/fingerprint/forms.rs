@@ -42,7 +42,7 @@ impl RowForms {
         schema: &str,
         table: &str,
     ) -> Result<Self, Fault> {
-        let context = "cannot read the forms of columns";
+        let context = "cannot read the formats of columns";
         let spelling = session.spelling();
         let names: Vec<String> = layout
             .columns
@@ -89,7 +89,7 @@ impl RowForms {
         session: &Session,
         tables: &[(&Layout, &LoadTarget)],
     ) -> Result<Vec<Self>, Fault> {
-        let context = "cannot read the forms of columns";
+        let context = "cannot read the formats of columns";
         let spelling = session.spelling();
         let (mut places, mut columns) = (Vec::new(), Vec::new());
         for (place, (layout, target)) in tables.iter().enumerate() {
@@ -192,7 +192,7 @@ impl RowForms {
         let malformed = || {
             Fault::new(
                 ErrorCode::Corrupted,
-                "a value has not the form of its column's type",
+                "a value does not match the format of its column's type",
             )
         };
         let mut values = Vec::with_capacity(self.shapes.len());

@@ -163,7 +163,7 @@ impl History {
                 origin: Some(key),
             } = question.op
             else {
-                return Err(contradiction("a question is malformed"));
+                return Err(contradiction("a row lookup is malformed"));
             };
             let at = question.version;
             if !asked.as_ref().is_some_and(|last| last.is_same_row(&at)) {
@@ -177,7 +177,9 @@ impl History {
             }
             let state = match walk.state_before(at.position)? {
                 RowState::Start => RowState::Partial(row, ValueOrigin::Start(at.key.clone())),
-                RowState::Gone => return Err(contradiction("an updated row was not there")),
+                RowState::Gone => {
+                    return Err(contradiction("an updated row has no earlier version"));
+                }
                 RowState::Whole(before) => RowState::Whole(row.filled_from(&before)?),
                 RowState::Partial(before, source) => complete(row.filled_from(&before)?, source),
             };
@@ -268,7 +270,9 @@ impl<'a> Walk<'a> {
             } => RowState::Partial(row, ValueOrigin::Before(key, position)),
             Op::Put { row, origin: None } => match before {
                 RowState::Start => RowState::Partial(row, ValueOrigin::Start(entry.version.key)),
-                RowState::Gone => return Err(contradiction("an updated row was not there")),
+                RowState::Gone => {
+                    return Err(contradiction("an updated row has no earlier version"));
+                }
                 RowState::Whole(older) => RowState::Whole(row.filled_from(&older)?),
                 RowState::Partial(older, source) => complete(row.filled_from(&older)?, source),
             },
@@ -301,6 +305,6 @@ fn complete(row: Tuple, source: ValueOrigin) -> RowState {
 fn contradiction(why: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        format!("the changes of a window contradict each other: {why}"),
+        format!("the changes in the change log are inconsistent: {why}"),
     )
 }

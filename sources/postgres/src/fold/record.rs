@@ -110,7 +110,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Entry, Fault> {
     decode_parts(bytes).ok_or_else(|| {
         Fault::new(
             ErrorCode::Corrupted,
-            "a file of the fold was changed by somebody else",
+            "a scratch file of the change log was modified externally",
         )
     })
 }

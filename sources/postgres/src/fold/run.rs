@@ -185,7 +185,7 @@ impl RunReader {
 fn changed(path: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        format!("{path} was changed by somebody else"),
+        format!("{path} was modified externally"),
     )
 }
 
@@ -195,6 +195,9 @@ pub(super) fn disk_fault(path: &str, error: &io::Error) -> Fault {
         _ => ErrorCode::Unavailable,
     };
     Fault::new(code, format!("{path}: {error}"))
-        .hint("the fold of changes needs about their size on the worker's disk")
+        .hint(
+            "processing the changes needs about as much free space on the worker's disk as their \
+             size",
+        )
         .blame(Party::Worker)
 }

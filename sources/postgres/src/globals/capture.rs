@@ -32,7 +32,7 @@ fn parse_rights(answer: &TextRow, column: usize) -> Result<Option<Vec<Grant>>, F
         let (Some(grantable), Some(right), Some(grantee)) =
             (parts.next(), parts.next(), parts.next())
         else {
-            return Err(Fault::new(ErrorCode::Internal, "malformed rights"));
+            return Err(Fault::new(ErrorCode::Internal, "malformed privileges"));
         };
         grants.push(Grant {
             grantee: grantee.strip_prefix('+').map(str::to_owned),
@@ -77,7 +77,7 @@ impl Globals {
     pub async fn capture(session: &Session) -> Result<Self, Fault> {
         let passwords = ask(
             session,
-            "cannot read rights",
+            "cannot read privileges",
             "SELECT has_table_privilege('pg_catalog.pg_authid', 'SELECT')",
         )
         .await?
@@ -138,7 +138,7 @@ async fn memberships(session: &Session) -> Result<Vec<Membership>, Fault> {
          JOIN pg_catalog.pg_roles AS u ON u.oid = m.member \
          WHERE u.rolname !~ '^pg_' ORDER BY g.rolname, u.rolname, m.admin_option DESC"
     );
-    let rows = ask(session, "cannot read memberships of roles", &sql).await?;
+    let rows = ask(session, "cannot read role memberships", &sql).await?;
     Ok(rows
         .into_iter()
         .map(|row| Membership {
@@ -199,9 +199,12 @@ impl DatabaseFacts {
             rights("d.datacl")
         );
         let rows = ask(session, "cannot read the database's settings", &sql).await?;
-        let row = rows
-            .first()
-            .ok_or_else(|| Fault::new(ErrorCode::Internal, "no row of pg_database"))?;
+        let row = rows.first().ok_or_else(|| {
+            Fault::new(
+                ErrorCode::Internal,
+                "the database has no row in pg_database",
+            )
+        })?;
         Ok(Self {
             name: row.text(0),
             owner: row.text(1),

@@ -115,9 +115,10 @@ pub(crate) async fn create(
         }
     };
     result.map_err(|fault| match fault.code {
-        ErrorCode::DeadlineExceeded => {
-            overdue("a slot waits for transactions that are writing", &blockers)
-        }
+        ErrorCode::DeadlineExceeded => overdue(
+            "creating a replication slot has to wait for write transactions",
+            &blockers,
+        ),
         _ => fault,
     })
 }
@@ -152,7 +153,7 @@ fn overdue(what: &str, blockers: &[Blocker]) -> Fault {
         false => names.join("; "),
     };
     Fault::new(ErrorCode::DeadlineExceeded, format!("{what}, and the deadline passed: {names}"))
-        .hint("end these transactions (commit or roll back prepared ones), or try it again when they are over")
+        .hint("end these transactions (commit or roll back prepared ones), or try again when they have ended")
 }
 
 /// Waits until every transaction that committed before the slot's consistent point is visible to
@@ -181,7 +182,8 @@ async fn wait_until_visible(
         .map(|writer| writer.xid)
         .filter(|xid| snapshot.shows(*xid))
         .collect();
-    let reason = "transactions are committed and not visible yet (they wait for a standby?)";
+    let reason =
+        "transactions are committed but not yet visible (they may be waiting for a standby)";
     let show = |blockers| show(&HoldWait::ForVisibility(blockers));
     wait_for_end(session, &waited, deadline, reason, show).await
 }
@@ -198,7 +200,7 @@ pub async fn wait_for_writers(
 ) -> Result<(), Fault> {
     let writing = writers(session).await?;
     let waited: BTreeSet<u32> = writing.iter().map(|writer| writer.xid).collect();
-    let reason = "the hold waits for transactions that are writing";
+    let reason = "the hold has to wait for write transactions";
     let show = |blockers| show(&HoldWait::ForWriters(blockers));
     wait_for_end(session, &waited, deadline, reason, show).await
 }

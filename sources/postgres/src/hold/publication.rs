@@ -88,7 +88,7 @@ pub async fn publish(
         Some(false) => {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("there is a publication {publication} that Holdfast did not make"),
+                format!("publication {publication} already exists, and Holdfast did not create it"),
             )
             .hint("drop it, or rename it"));
         }
@@ -100,7 +100,7 @@ pub async fn publish(
                     "CREATE PUBLICATION {name} WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = false)"
                 ))
                 .await
-                .map_err(|fault| fault.context("making the publication"))?;
+                .map_err(|fault| fault.context("creating the publication"))?;
         }
     }
     let present = published(session, publication).await?;
@@ -192,7 +192,7 @@ pub(crate) async fn unpublish(
             other => return other,
         }
     }
-    let what = format!("relation {relation} cannot be taken out of the publication");
+    let what = format!("relation {relation} cannot be removed from the publication");
     Err(Fault::new(ErrorCode::Unavailable, what))
 }
 
@@ -217,7 +217,7 @@ pub(crate) async fn note_bad_page(session: &Session, publication: &str, relation
         comment(session, publication, &literal(&pages.join(" "))).await
     };
     if let Err(fault) = noting.await {
-        tracing::debug!(%fault, "where a relation could not be read is not noted");
+        tracing::debug!(%fault, "cannot record the unreadable page of a relation");
     }
 }
 
@@ -232,7 +232,7 @@ pub(crate) async fn take_bad_pages(session: &Session, publication: &str) -> BTre
         Ok::<_, Fault>(pages)
     };
     taking.await.unwrap_or_else(|fault| {
-        tracing::debug!(%fault, "where relations could not be read is not told");
+        tracing::debug!(%fault, "cannot look up the unreadable pages of relations");
         BTreeMap::new()
     })
 }

@@ -122,28 +122,27 @@ pub fn verify(
             .hint("take a full backup: it starts a new chain"))
     };
     if now.system_id != then.system_id {
-        return broken(
-            "this is another server than the one that the chain was begun on".to_owned(),
-        );
+        return broken("this is not the server on which the chain was started".to_owned());
     }
     if now.timeline != then.timeline {
         return broken(format!(
-            "the server's history branched (timeline {} was {}): it was promoted or restored",
+            "the server's timeline changed (now {}, was {}): it was promoted or restored",
             now.timeline, then.timeline
         ));
     }
     let Some(slot) = state else {
         return broken(
-            "the replication slot is gone: somebody dropped it, or the server was restored"
-                .to_owned(),
+            "the replication slot is gone: it was dropped, or the server was restored".to_owned(),
         );
     };
     if let Some(reason) = &slot.invalidated {
-        return broken(format!("the server gave the replication slot up: {reason}"));
+        return broken(format!(
+            "the server invalidated the replication slot: {reason}"
+        ));
     }
     if slot.wal_status == WalStatus::Lost {
         return broken(
-            "the server removed log that the replication slot needed (max_slot_wal_keep_size)"
+            "the server removed WAL that the replication slot needed (max_slot_wal_keep_size)"
                 .to_owned(),
         );
     }
@@ -152,7 +151,7 @@ pub fn verify(
     }
     if slot.confirmed > from {
         return broken(format!(
-            "the replication slot begins at {}, and changes are needed from {from} on: it was made anew or read by others",
+            "the replication slot starts at {}, but changes are needed from {from}: it was recreated, or another client read it",
             slot.confirmed
         ));
     }
@@ -177,9 +176,9 @@ pub(crate) async fn verify_present(
     if state.is_none() && is_same && session.info().in_recovery {
         return Err(Fault::new(
             ErrorCode::Unavailable,
-            "the address leads to a standby at present, and the log that is needed is kept on the primary",
+            "the address currently points to a standby, but the required WAL is kept on the primary",
         )
-        .hint("if the standby is meant, take a full backup of it"));
+        .hint("to back up the standby instead, take a full backup of it"));
     }
     verify(state.as_ref(), database, from, then, now)
 }

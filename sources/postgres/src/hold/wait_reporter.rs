@@ -38,9 +38,9 @@ impl WaitReporter {
     /// Reports the current blockers.
     pub(crate) fn tell(&self, waiting: &HoldWait) {
         let (what, blockers) = match waiting {
-            HoldWait::ForWriters(blockers) => ("transactions that write", blockers),
+            HoldWait::ForWriters(blockers) => ("write transactions", blockers),
             HoldWait::ForVisibility(blockers) => {
-                ("transactions that are committed and not visible", blockers)
+                ("committed transactions that are not yet visible", blockers)
             }
         };
         if blockers.is_empty() {
@@ -114,14 +114,14 @@ mod tests {
         assert_eq!(
             (shown.phase.as_str(), shown.now),
             (
-                "waiting for transactions that write",
+                "waiting for write transactions",
                 vec!["process 1 (role r7)".to_owned()]
             )
         );
         assert!(tell(9, &[7, 8]).is_empty());
         assert_eq!(
             tell(10, &[7, 8]),
-            ["had to wait for transactions that write: process 1 (role r7)"]
+            ["had to wait for write transactions: process 1 (role r7)"]
         );
         assert!(tell(18, &[7, 8]).is_empty());
         // The wait restarts for a transaction that disappeared and came back.

@@ -115,7 +115,7 @@ fn backup_of_chain(
 async fn note_half_dropped(session: &Session, backup: &LoggedBackup) -> Result<(), Fault> {
     for name in half_dropped(session).await? {
         backup.notes.add(format!(
-            "database {} is not in the backup: dropping it was interrupted, and nobody can enter it any more; to end that: DROP DATABASE {};",
+            "database {} is not in the backup: an interrupted DROP DATABASE left it invalid; to finish dropping it: DROP DATABASE {};",
             name.escape_debug(),
             quote(&name)
         ));
@@ -130,7 +130,7 @@ pub(super) fn parents(backup: &LoggedBackup) -> Result<BTreeMap<Oid, DatabaseCat
         if catalog.hold.is_none() {
             return Err(Fault::new(
                 ErrorCode::ChainRule,
-                "the parent was made in snapshot mode, after which no incremental can follow",
+                "the previous backup was taken in snapshot mode, so no incremental can follow it",
             )
             .hint("take a full backup"));
         }
@@ -287,7 +287,7 @@ fn present(backup: &LoggedBackup, report: &preflight::Report) -> Result<(), Faul
             ErrorCode::NotFound,
             format!("there is no table {}", name.to_string().escape_debug()),
         )
-        .hint("name tables as database.schema.table, or database.schema.* for all of a schema"))
+        .hint("name tables as database.schema.table, or database.schema.* for a whole schema"))
     })
 }
 
@@ -358,7 +358,7 @@ async fn continue_chain(
     if names != held.names {
         return Err(Fault::new(
             ErrorCode::ChainRule,
-            "the parent was made under another hold than the one that this backup names",
+            "the previous backup used a different hold than this backup",
         ));
     }
     same_server(parent, identity)?;
@@ -439,7 +439,7 @@ async fn start(
     let publication = stamps.publication.ok_or_else(|| {
         Fault::new(
             ErrorCode::Unavailable,
-            "the publication was dropped while the hold was placed",
+            "the publication was dropped while the hold was being placed",
         )
     })?;
     let log = LogPlan {

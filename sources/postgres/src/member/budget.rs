@@ -123,18 +123,18 @@ pub(super) async fn check(
     Err(Fault::new(
         ErrorCode::HistoryGone,
         format!(
-            "replication slot {} kept {} MiB of log on the server's disk, and its budget is {} MiB: it was dropped, for the disk is the application's",
+            "replication slot {} retained {} MiB of WAL, and its budget is {} MiB: it was dropped to protect the server's disk",
             names.slot,
             kept >> 20,
             budget >> 20
         ),
     )
-    .hint("take a full backup: it starts a new chain; back up more often, or raise the budget if the disk has room"))
+    .hint("take a full backup: it starts a new chain; back up more often, or raise the budget if the disk has enough space"))
 }
 
 fn warn(slot: &str, percent: u64, budget: u64, notes: Option<&Notes>) {
     let text = format!(
-        "replication slot {slot} keeps {percent} % of the {} MiB of log that it may keep on the server's disk: beyond that it is dropped",
+        "replication slot {slot} has used {percent} % of its WAL budget of {} MiB on the server's disk: it is dropped if it exceeds the budget",
         budget >> 20
     );
     match notes {

@@ -287,7 +287,7 @@ impl DatabaseCatalog {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
                 format!(
-                    "the layer's catalog is of version {}, and {VERSION} is the newest that is known",
+                    "the layer's catalog has version {}, and this build reads up to {VERSION}",
                     versioned.version
                 ),
             )
@@ -482,7 +482,7 @@ pub fn end_after(position: Position) -> Result<Lsn, Fault> {
         Position::Lsn(at) => Ok(Lsn(at.lsn)),
         other => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            format!("{other} is no position of a PostgreSQL server"),
+            format!("{other} is not a PostgreSQL position"),
         )),
     }
 }
@@ -493,7 +493,7 @@ pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Fault> {
         Ok(bytes) => Ok(bytes.into()),
         Err(_) => Err(Fault::new(
             ErrorCode::Internal,
-            "a catalog has no form in json",
+            "a catalog cannot be encoded as JSON",
         )),
     }
 }

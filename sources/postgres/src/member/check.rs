@@ -44,12 +44,12 @@ fn mode(report: &Report) -> (&'static str, String) {
     match report.mode {
         Mode::Log => (
             "log mode",
-            "full backups without a long snapshot, incrementals and history: the server's log can be decoded".to_owned(),
+            "the server's WAL can be decoded, which allows incrementals, history, and full backups without a long snapshot".to_owned(),
         ),
         Mode::Snapshot => (
             "snapshot mode",
             format!(
-                "full backups only, each under one snapshot from beginning to end: {}",
+                "full backups only, each under one snapshot from start to finish: {}",
                 report.reasons.join("; ")
             ),
         ),
@@ -135,7 +135,7 @@ fn of_database(database: &preflight::DatabaseReport) -> Vec<CheckFinding> {
         findings.push(CheckFinding {
             object: format!("database {}", database.name),
             level: CheckLevel::Fine,
-            what: format!("{unnamed} more relations of which there is nothing to say"),
+            what: format!("{unnamed} more relations without findings"),
             remedy: None,
         });
     }

@@ -56,7 +56,7 @@ pub(super) async fn compact(
     }
     let (oid, _) = split_relation_id(database.id);
     let layers = read_all(layer_reader, true).await?.remove(&oid);
-    let layers = layers.ok_or_else(|| broken("the last of them does not have it"))?;
+    let layers = layers.ok_or_else(|| broken("the last layer does not contain it"))?;
     let merging = LayerMerge {
         env: &member.env,
         lineages: lineages(&layers)?,
@@ -133,7 +133,7 @@ fn lineages(layers: &[LayerCatalog]) -> Result<BTreeMap<Oid, MergedRelation>, Fa
 }
 
 fn newest(layers: &[LayerCatalog]) -> Result<&LayerCatalog, Fault> {
-    layers.last().ok_or_else(|| broken("there is none"))
+    layers.last().ok_or_else(|| broken("there are no layers"))
 }
 
 /// The inputs and limits of one compaction.

@@ -43,10 +43,10 @@ impl ObjectKey {
     #[must_use]
     pub fn describe(&self) -> &'static str {
         match self.0.split_once('.') {
-            Some(("0", _)) => "objects of PostgreSQL itself",
-            Some(("1262", _)) => "settings of the database",
+            Some(("0", _)) => "built-in PostgreSQL objects",
+            Some(("1262", _)) => "database settings",
             Some(("6100", _)) => "subscriptions",
-            _ => "an object without a name",
+            _ => "an unnamed object",
         }
     }
 }

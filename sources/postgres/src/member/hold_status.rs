@@ -25,7 +25,7 @@ pub(super) async fn look_after(
         }
         budget::check(member, &session, hold, &names, None).await?;
         if let Err(fault) = unpublish_keyless_tables(member, &database.name, &names).await {
-            tracing::warn!(database = %database.name, %fault, "a publication is not looked after");
+            tracing::warn!(database = %database.name, %fault, "cannot maintain a publication");
         }
         statuses.push(status_of(member, &session, names.slot, state).await?);
     }
@@ -68,7 +68,7 @@ async fn unpublish_keyless_tables(
             database,
             schema = %table.schema,
             table = %table.name,
-            "a table without a primary key is published no more, so that it can be updated"
+            "removed a table without a primary key from the publication, so that it can be updated"
         );
     }
     Ok(())
@@ -78,12 +78,12 @@ fn lost(slot: &str, state: &SlotState) -> Fault {
     let why = state
         .invalidated
         .as_deref()
-        .unwrap_or("its log was removed");
+        .unwrap_or("its WAL was removed");
     Fault::new(
         ErrorCode::HistoryGone,
-        format!("the server has given replication slot {slot} up: {why}"),
+        format!("the server invalidated replication slot {slot}: {why}"),
     )
-    .hint("take a full backup: it starts a new chain; back up more often, or let the server keep more log for slots")
+    .hint("take a full backup: it starts a new chain; back up more often, or let the server keep more WAL for slots")
 }
 
 /// Converts a slot's state to the source-independent hold status.

@@ -57,7 +57,7 @@ pub(super) async fn advance(
         match moving.await {
             Ok(_) => {}
             Err(fault) if is_permanent_read_error(&fault) || !fault.is_retryable() => {
-                tracing::warn!(database = %database.name, %fault, "a slot is not moved");
+                tracing::warn!(database = %database.name, %fault, "cannot advance a replication slot");
             }
             Err(fault) => outcome = outcome.and(Err(fault.context(&database.name))),
         }

@@ -296,7 +296,7 @@ pub(super) fn report_unknown_sequences(
         let sequence = qualified(schema, name);
         let mend = match why {
             None => format!("GRANT SELECT ON SEQUENCE {sequence} TO {};", quote(role)),
-            Some(_) => format!("DROP SEQUENCE {sequence}; -- and make it again"),
+            Some(_) => format!("DROP SEQUENCE {sequence}; -- and recreate it"),
         };
         notes.problem(what, Some(&mend))?;
     }
@@ -398,7 +398,7 @@ pub(super) fn keep_readable(
         let name = database.name.escape_debug();
         let notes = &backup.notes;
         notes.add(format!(
-            "database {name} is the provider's own, and is not in the backup"
+            "database {name} belongs to the hosting provider, and is not in the backup"
         ));
     }
     let is_readable = |database: &Database| obstacle(database).is_none();
@@ -487,7 +487,7 @@ pub(super) fn exclusions<'a>(
     };
     if !own.is_empty() && *own != parent.exclude {
         backup.notes.add(format!(
-            "the chain leaves out {}, and this incremental does too: what was said now holds from the next full backup on",
+            "the chain excludes {}, and so does this incremental: the new exclusions apply from the next full backup",
             parent.exclude
         ));
     }

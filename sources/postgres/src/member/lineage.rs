@@ -89,7 +89,7 @@ impl Base {
     ) -> Result<(usize, Vec<BaseObject>), Fault> {
         let layer = |place: &usize| {
             let layer = layers.get(*place);
-            layer.ok_or_else(|| broken("one is missing"))
+            layer.ok_or_else(|| broken("a layer is missing"))
         };
         let own = |names: Vec<String>| -> Vec<BaseObject> {
             names.into_iter().map(BaseObject::Own).collect()
@@ -142,12 +142,14 @@ impl Lineage {
         for (place, layer) in layers.iter().enumerate().rev() {
             let entry = layer.relation(layout.oid).ok_or_else(|| {
                 broken(&format!(
-                    "{} is not in all layers that it continues",
+                    "{} is missing from an earlier layer that it depends on",
                     layout.display_name()
                 ))
             })?;
             lineage.base = match &entry.content {
-                Content::Definition => return Err(broken("a relation without rows is continued")),
+                Content::Definition => {
+                    return Err(broken("a layer continues a relation that has no rows"));
+                }
                 Content::Whole { objects } => Base::Named(place, objects.clone()),
                 Content::Shared { object } => match layer.catalog.shared.get(*object) {
                     Some(name) => Base::Shared(place, name.clone()),
@@ -190,7 +192,7 @@ pub(super) async fn read_all(
                 match chain.last() {
                     Some(parent) => check_follows(&parent.catalog, &catalog)?,
                     None if are_part && layer == 0 => {}
-                    None => return Err(broken("the layer before it is missing")),
+                    None => return Err(broken("the previous layer is missing")),
                 }
             }
             let database = catalog.database;
@@ -218,6 +220,6 @@ fn check_follows(parent: &DatabaseCatalog, layer: &DatabaseCatalog) -> Result<()
 pub(super) fn broken(why: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        format!("the layers of a database do not make a chain: {why}"),
+        format!("the layers of a database do not form a chain: {why}"),
     )
 }

@@ -20,7 +20,7 @@ pub(super) fn preflight(backup: &LoggedBackup, report: &Report) {
     if report.mode == Mode::Snapshot && backup.parent.is_empty() {
         for reason in &report.reasons {
             notes.add(format!(
-                "backed up in snapshot mode, so that no incremental can follow: {reason}"
+                "backed up in snapshot mode, so no incremental can follow: {reason}"
             ));
         }
     }
@@ -72,7 +72,7 @@ pub(super) fn replaced(
     }
     names.sort();
     backup.notes.add(format!(
-        "database {database}: copied whole, because they were rewritten, altered or published anew since they were planned: {}",
+        "database {database}: copied whole, because they were rewritten, altered or republished after planning: {}",
         list(&names)
     ));
 }
@@ -81,7 +81,7 @@ pub(super) fn replaced(
 pub(super) fn detached(backup: &LoggedBackup, database: &str, names: &[String]) {
     if !names.is_empty() {
         backup.notes.add(format!(
-            "database {database}: detached from their tables, and not in the backup from now on: {}",
+            "database {database}: detached from their parent tables, and no longer in the backup: {}",
             list(names)
         ));
     }

@@ -107,7 +107,10 @@ pub(super) fn relation_plan(relation: &Relation) -> Result<RelationPlan, Fault> 
 fn another(relation: &Relation) -> Fault {
     Fault::new(
         ErrorCode::InvalidArgument,
-        format!("the definition of {} is another relation's", relation.name),
+        format!(
+            "the definition of {} belongs to another relation",
+            relation.name
+        ),
     )
 }
 

@@ -122,7 +122,7 @@ async fn follow(
     if renames > MAX_RENAME_RETRIES {
         return Err(Fault::new(
             ErrorCode::Unavailable,
-            format!("{} is renamed all the time", plan.layout.display_name()),
+            format!("{} keeps being renamed", plan.layout.display_name()),
         ));
     }
     plan.layout.schema = now.layout.schema;
@@ -144,7 +144,7 @@ fn page(bound: &Bytes) -> Result<Option<u32>, Fault> {
         (false, Some(bytes)) if bound.len() == bytes.len() => Ok(Some(u32::from_be_bytes(*bytes))),
         _ => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            "the bound of a span is no page number",
+            "the bound of a span is not a page number",
         )),
     }
 }

@@ -58,7 +58,7 @@ pub fn final_row(entry: Entry) -> Result<Row, Fault> {
         Op::Put { .. } => {
             return Err(Fault::new(
                 ErrorCode::Internal,
-                format!("a row of relation {} is not whole", entry.version.relation),
+                format!("a row of relation {} is incomplete", entry.version.relation),
             ));
         }
     };
@@ -182,6 +182,6 @@ fn version(row: &Row, layout: &Layout) -> Result<Version, Fault> {
 fn malformed() -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        "a row of the backup is not one of this source",
+        "a row in the backup does not have this source's format",
     )
 }

@@ -56,7 +56,7 @@ impl ScratchDirs {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let number = (0..u32::MAX).find(|number| !taken.contains(number));
         let number = number.ok_or_else(|| {
-            Fault::new(ErrorCode::ResourceExhausted, "too many working directories")
+            Fault::new(ErrorCode::ResourceExhausted, "too many scratch directories")
         })?;
         taken.insert(number);
         Ok(ScratchDir {
@@ -88,7 +88,7 @@ fn fault(path: &str, error: &std::io::Error) -> Fault {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ErrorCode::StorageFull,
         _ => ErrorCode::Unavailable,
     };
-    Fault::new(code, format!("working directory {path}: {error}")).blame(Party::Worker)
+    Fault::new(code, format!("scratch directory {path}: {error}")).blame(Party::Worker)
 }
 
 /// Frees a scratch directory's number when it is dropped.

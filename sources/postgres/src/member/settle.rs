@@ -159,7 +159,7 @@ async fn settle_database(
             });
         }
         backup.notes.add(format!(
-            "database {}: the end was repeated under a later snapshot: {fault}",
+            "database {}: the final step was retried with a later snapshot: {fault}",
             plan.name
         ));
         let unread = std::mem::take(&mut *settling.unread()).into_values();
@@ -217,7 +217,7 @@ impl SettleContext<'_> {
             true => Ok(()),
             false => Err(Fault::new(
                 ErrorCode::NotFound,
-                "the database was dropped, and another one has its name",
+                "the database was dropped, and another one now has its name",
             )),
         }
     }
@@ -233,7 +233,7 @@ impl SettleContext<'_> {
             // The member's address was changed after the backup began.
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                "the member is another server now than when the backup began",
+                "the member is not the same server as when the backup started",
             )
             .hint("take the backup again"));
         };
@@ -290,7 +290,7 @@ impl SettleContext<'_> {
         match published {
             Err(fault) if is_passed(&fault) => {
                 self.backup.notes.add(format!(
-                    "database {}: relations that came meanwhile could not be published, and the next layer may copy them whole: {fault}",
+                    "database {}: relations created during the backup could not be published, so the next layer may copy them whole: {fault}",
                     self.plan.name
                 ));
                 Ok(())
@@ -338,7 +338,7 @@ impl SettleContext<'_> {
         let mut held = match is_exact {
             true => {
                 let (notes, steps) = (&self.backup.notes, &self.backup.steps);
-                steps.begin("taking the snapshot of the end", 0, 0);
+                steps.begin("taking the final snapshot", 0, 0);
                 let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
                 let show = |waiting: &HoldWait| reporter.tell(waiting);
                 let deadline = self.member.limits.hold_deadline;

@@ -162,7 +162,7 @@ impl RowBuffer {
         let Change::Put(value) = &row.change else {
             return Err(Fault::new(
                 ErrorCode::Corrupted,
-                "an object that relations share has a deletion",
+                "an object shared by several relations contains a deletion",
             ));
         };
         let start = self.bytes.len();

@@ -136,11 +136,11 @@ pub(super) async fn check_spare_connections(session: &Session) -> Result<(), Fau
     Err(Fault::new(
         ErrorCode::Unavailable,
         format!(
-            "the server has {} connections left, which are its application's",
+            "the server has only {} free connections, which are left for the application",
             free.max(0)
         ),
     )
-    .hint("it is tried again; raise max_connections, or give backups fewer streams"))
+    .hint("Holdfast will retry; raise max_connections, or give backups fewer streams"))
 }
 
 #[cfg(test)]

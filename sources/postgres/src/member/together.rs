@@ -147,7 +147,7 @@ async fn answer(
         let sql = copy_unplanned(layout, spelling).ok_or_else(|| {
             Fault::new(
                 ErrorCode::Unsupported,
-                format!("{} takes a query", layout.display_name()),
+                format!("{} can only be copied with a query", layout.display_name()),
             )
         })?;
         all.push(blocks(throttle, session, &sql, &mut room).await?);
@@ -173,7 +173,7 @@ async fn blocks(
         *room = room.checked_sub(chunk.len()).ok_or_else(|| {
             Fault::new(
                 ErrorCode::ResourceExhausted,
-                "small relations have more rows than are held in memory",
+                "the rows of small relations exceed the memory limit",
             )
         })?;
         rows.extend(blocks.feed(chunk)?);
@@ -222,7 +222,7 @@ fn divide(
     let malformed = || {
         Fault::new(
             ErrorCode::Corrupted,
-            "the answer for several relations has not the form of their columns",
+            "the result for several relations does not match their columns",
         )
     };
     let mut rows = BytesMut::with_capacity(block.len());

@@ -69,7 +69,7 @@ pub(super) async fn give_up_ranges(
     hold::unpublish(&session, &hold.publication, layout.oid).await?;
     hold::note_bad_page(&session, &hold.publication, layout.oid, page).await;
     backup.notes.add(format!(
-        "database {database}: {} cannot be read, and is tried once more when the backup ends: {}",
+        "database {database}: {} cannot be read, and will be retried at the end of the backup: {}",
         layout.display_name(),
         fault.message
     ));
@@ -119,7 +119,7 @@ pub(super) fn finding(database: &str, layout: &Layout, fault: Fault) -> Finding 
     let is_damaged = |state: &str| state.starts_with("XX") || state.starts_with("58");
     let mend = match sql_state(&fault).is_some_and(is_damaged) {
         true => Some(format!(
-            "REINDEX TABLE {}; or, if its rows are damaged, bring it back from an earlier backup with `holdfast restore --table {database}.{about} --as-of TIME`",
+            "REINDEX TABLE {}; or, if its rows are damaged, recover it from an earlier backup with `holdfast restore --table {database}.{about} --as-of TIME`",
             qualified(&layout.schema, &layout.name)
         )),
         false => fault.hint,

@@ -23,7 +23,7 @@ pub fn decode(bytes: Bytes) -> Result<Message, Fault> {
             if input.0.is_empty() {
                 Ok(message)
             } else {
-                Err("bytes follow its end")
+                Err("it has trailing bytes")
             }
         })
         .map_err(|why| {
@@ -90,7 +90,7 @@ fn message(input: &mut Input) -> Result<Message, DecodeError> {
                 input.bytes(length)?
             },
         },
-        _ => return Err("it is of no known kind"),
+        _ => return Err("its type is unknown"),
     })
 }
 
@@ -136,7 +136,7 @@ fn old(kind: u8, input: &mut Input) -> Result<Option<OldRow>, DecodeError> {
         b'K' => cells(input).map(OldRow::Key).map(Some),
         b'O' => cells(input).map(OldRow::Row).map(Some),
         b'N' => Ok(None),
-        _ => Err("a row is of no known kind"),
+        _ => Err("a row has an unknown type"),
     }
 }
 
@@ -155,7 +155,7 @@ fn cells(input: &mut Input) -> Result<Vec<Cell>, DecodeError> {
                 let length = input.u32()?;
                 Cell::Binary(input.bytes(length)?)
             }
-            _ => return Err("a value is of no known kind"),
+            _ => return Err("a value has an unknown type"),
         });
     }
     Ok(cells)
@@ -165,7 +165,7 @@ fn truncate(input: &mut Input) -> Result<Message, DecodeError> {
     let count = input.u32()?;
     let flags = input.u8()?;
     if usize::try_from(count).ok() != Some(input.0.len() / 4) {
-        return Err("it names another number of relations");
+        return Err("it lists the wrong number of relations");
     }
     let mut relations = Vec::with_capacity(input.0.len() / 4);
     for _ in 0..count {
@@ -210,7 +210,7 @@ impl Input {
         if self.u8()? == mark {
             Ok(())
         } else {
-            Err("a row is not where it should be")
+            Err("an expected row is missing")
         }
     }
 

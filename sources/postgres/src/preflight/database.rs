@@ -48,7 +48,7 @@ pub(super) async fn look(
             Finding::new(
                 Severity::NoLog,
                 about.clone(),
-                "the role may not make a publication in it",
+                "the role may not create a publication in it",
             )
             .mend(format!("GRANT CREATE ON DATABASE {name} TO {role};")),
         );
@@ -57,7 +57,7 @@ pub(super) async fn look(
         report.findings.push(Finding::new(
             Severity::Note,
             about.clone(),
-            "its encoding is SQL_ASCII: text is kept as the bytes it is",
+            "its encoding is SQL_ASCII: text is backed up byte for byte",
         ));
     }
     let dsn = dsn.with_database(&database.name);
@@ -106,7 +106,10 @@ async fn inside(
         report.findings.push(Finding::new(
             Severity::Note,
             "large objects",
-            format!("{objects} are copied whole by every backup: their changes are not in the log"),
+            format!(
+                "{objects} are copied whole by every backup: logical decoding does not report \
+                 their changes"
+            ),
         ));
     }
     if foreign > 0 && !superuser {
@@ -155,7 +158,7 @@ async fn publications(session: &Session) -> Result<Vec<Finding>, Fault> {
         .await?;
     let findings = rows.iter().map(|row| {
         let name: String = row.get(0);
-        let what = "it was left behind: the replication slot that read it is gone";
+        let what = "it is orphaned: the replication slot that used it is gone";
         Finding::new(Severity::Note, format!("publication {name}"), what)
             .mend(format!("DROP PUBLICATION {};", quote(&name)))
     });
@@ -184,7 +187,7 @@ async fn locks(
         severity,
         about,
         format!(
-            "pg_dump locks all {tables} tables at once, and the server is sure to have room for {} locks",
+            "pg_dump locks all {tables} tables at once, but the server guarantees only {} locks",
             capacity.locks
         ),
     );
@@ -215,7 +218,7 @@ async fn sequences(
             .findings
             .extend(relation::missing(of, facts.schema, facts.select, role));
         if facts.is_elsewhere {
-            let what = "it is unlogged, and its value is on the primary alone: it begins anew in a restore from a backup of a standby";
+            let what = "it is unlogged, so only the primary has its value: it restarts when restored from a backup of a standby";
             let finding = Finding::new(Severity::Warning, facts.display_name(), what);
             report.findings.push(finding);
         }

@@ -46,7 +46,7 @@ fn shared(how: &str) -> Finding {
     Finding::new(
         Severity::Blocks,
         "connection",
-        format!("it goes through a pooler that shares the server's connections: {how}"),
+        format!("it goes through a pooler that shares server connections: {how}"),
     )
     .mend("connect to the server directly, or to the pooler's port for session pooling")
 }

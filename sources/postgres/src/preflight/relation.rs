@@ -24,7 +24,7 @@ pub(super) fn look(session: &Session, facts: RelationFacts) -> RelationReport {
         findings.push(Finding::new(
             Severity::Warning,
             facts.layout.display_name(),
-            "it is unlogged, and its rows are on the primary alone: it comes back empty from a backup of a standby",
+            "it is unlogged, so only the primary has its rows: it is empty when restored from a backup of a standby",
         ));
     }
     if let Handling::Whole(reason) = facts.layout.handling {
@@ -33,7 +33,7 @@ pub(super) fn look(session: &Session, facts: RelationFacts) -> RelationReport {
     if facts.has_children {
         findings.push(note(
             &facts,
-            "tables inherit from it; each is copied by itself",
+            "other tables inherit from it; each is copied separately",
         ));
     }
     RelationReport {
@@ -81,7 +81,7 @@ pub(crate) fn missing(
 ) -> Vec<Finding> {
     let about = format!("{schema}.{name}");
     let grantee = quote(role);
-    let all = format!("-- or, for all: GRANT pg_read_all_data TO {grantee};");
+    let all = format!("-- or, for all tables: GRANT pg_read_all_data TO {grantee};");
     let mut findings = Vec::new();
     if !may_use {
         let schema = quote(schema);
@@ -116,19 +116,19 @@ fn columns(facts: &RelationFacts, findings: &mut Vec<Finding>) {
     if !text.is_empty() {
         findings.push(note(
             facts,
-            format!("kept in text form: {}", text.join(", ")),
+            format!("stored in text format: {}", text.join(", ")),
         ));
     }
     if !layout.generated.is_empty() {
         let names = layout.generated.join(", ");
-        findings.push(note(facts, format!("computed again on restore: {names}")));
+        findings.push(note(facts, format!("recomputed on restore: {names}")));
     }
     if !facts.oid_columns.is_empty() {
         findings.push(Finding::new(
             Severity::Warning,
             layout.display_name(),
             format!(
-                "columns of type oid keep their numbers, which may name other objects after a restore: {}",
+                "columns of type oid keep their values, which may refer to different objects after a restore: {}",
                 facts.oid_columns.join(", ")
             ),
         ));
@@ -147,7 +147,7 @@ fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
             price,
             layout.display_name(),
             format!(
-                "{message}: every backup copies it whole ({} MiB), and history has no changes of it",
+                "{message}: every backup copies it whole ({} MiB), and history does not include its changes",
                 facts.total_bytes >> 20
             ),
         )
@@ -156,7 +156,7 @@ fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
         WholeReason::NoKey => finding("it has no primary key")
             .mend(format!("ALTER TABLE {table} ADD PRIMARY KEY (…);")),
         WholeReason::DeferrableKey => finding(
-            "its primary key is deferrable, so that keys can be double for a while",
+            "its primary key is deferrable, so keys can be duplicated temporarily",
         )
         .mend(format!(
             "ALTER TABLE {table} DROP CONSTRAINT …, ADD PRIMARY KEY (…) NOT DEFERRABLE;"
@@ -164,7 +164,7 @@ fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
         WholeReason::IdentityFull => finding("its replica identity is FULL")
             .mend(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
         WholeReason::IdentityIndex => {
-            finding("its replica identity is another index than the primary key")
+            finding("its replica identity is an index other than the primary key")
                 .mend(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;"))
         }
         WholeReason::IdentityNothing => finding("its replica identity is NOTHING")
@@ -172,9 +172,9 @@ fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
         WholeReason::Unlogged => {
             finding("it is unlogged").mend(format!("ALTER TABLE {table} SET LOGGED;"))
         }
-        WholeReason::ExtensionConfiguration => finding("it holds the settings of an extension"),
+        WholeReason::ExtensionConfiguration => finding("it is an extension's configuration table"),
         WholeReason::ColumnForm => finding(&format!(
-            "changes of some columns come in another form than their copy ({})",
+            "logical decoding and COPY use different formats for some columns ({})",
             match facts.copy_only.is_empty() {
                 true => "in its key".to_owned(),
                 false => facts.copy_only.join(", "),

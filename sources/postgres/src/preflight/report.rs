@@ -78,7 +78,7 @@ impl fmt::Display for Finding {
             self.message
         )?;
         match &self.mend {
-            Some(mend) => write!(f, "\n    mend: {mend}"),
+            Some(mend) => write!(f, "\n    fix: {mend}"),
             None => Ok(()),
         }
     }
@@ -191,7 +191,7 @@ impl Report {
             .map(|finding| format!("{}: {}", finding.about, finding.message));
         let mut reasons: Vec<String> = against.collect();
         if snapshot_wanted {
-            reasons.insert(0, "snapshot mode was asked for".to_owned());
+            reasons.insert(0, "snapshot mode was requested".to_owned());
         }
         self.reasons = reasons;
         if self.reasons.is_empty() {

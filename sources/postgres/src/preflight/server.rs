@@ -57,7 +57,8 @@ pub(super) async fn look(
             Severity::Warning,
             "version",
             format!(
-                "PostgreSQL {} is newer than what Holdfast was tested with ({NEWEST})",
+                "PostgreSQL {} is newer than the latest version that Holdfast was tested with \
+                 ({NEWEST})",
                 info.major()
             ),
         ));
@@ -67,7 +68,7 @@ pub(super) async fn look(
             Finding::new(
                 Severity::NoLog,
                 "server",
-                "it is a standby, on which nothing can be published",
+                "it is a standby, where publications cannot be created",
             )
             .mend("register the primary for incrementals and history"),
         );
@@ -84,7 +85,7 @@ pub(super) async fn look(
         .any(|finding| finding.severity >= Severity::NoLog)
         && let Err(fault) = try_replication(env, dsn).await
     {
-        let mend = "connect to the server directly: a pooler or proxy may not pass the replication protocol on";
+        let mend = "connect to the server directly: a pooler or proxy might not forward the replication protocol";
         findings.push(
             Finding::new(Severity::NoLog, "replication connection", fault.message).mend(mend),
         );
@@ -104,7 +105,7 @@ fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
     // Version 19 and later raise the level automatically while a logical slot exists.
     let raised_by_itself: bool = row.get(12);
     if level != "logical" && !(level == "replica" && raised_by_itself) {
-        let message = format!("it is {level}, so that the log cannot be decoded into changes");
+        let message = format!("it is {level}, so logical decoding is not available");
         findings
             .push(Finding::new(Severity::NoLog, "wal_level", message).mend(provider.logical_log()));
     }
@@ -113,7 +114,7 @@ fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
 fn replication_right(row: &Row, provider: Provider, role: &str, findings: &mut Vec<Finding>) {
     if !row.get::<_, bool>(1) {
         let about = format!("role {role}");
-        let message = "it may not make replication slots";
+        let message = "it may not create replication slots";
         findings.push(
             Finding::new(Severity::NoLog, about, message).mend(provider.replication_right(role)),
         );
@@ -128,7 +129,7 @@ fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Find
     let (slots, used): (i64, i64) = (row.get(2), row.get(3));
     if slots - used < needed {
         let message =
-            format!("{used} of {slots} slots are taken, and the backup needs {needed} more");
+            format!("{used} of {slots} slots are in use, and the backup needs {needed} more");
         findings.push(
             Finding::new(Severity::NoLog, "max_replication_slots", message)
                 .mend(provider.raise("max_replication_slots", used + needed)),
@@ -137,7 +138,7 @@ fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Find
     let (senders, used): (i64, i64) = (row.get(4), row.get(5));
     if senders - used < 1 {
         let message =
-            format!("{used} of {senders} WAL senders are taken, and making a slot needs one");
+            format!("{used} of {senders} WAL senders are in use, and creating a slot needs one");
         findings.push(
             Finding::new(Severity::NoLog, "max_wal_senders", message)
                 .mend(provider.raise("max_wal_senders", used + 2)),
@@ -158,7 +159,7 @@ fn connections(row: &Row, request: &Request, findings: &mut Vec<Finding>) {
             Severity::Warning,
             "connections",
             format!(
-                "{} are free for this role, and a backup takes up to {needed}: it waits for the application",
+                "{} are free for this role, but a backup uses up to {needed}: it will wait for the application to release some",
                 free.max(0)
             ),
         ));
@@ -172,14 +173,14 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
             Finding::new(
                 Severity::Warning,
                 "max_slot_wal_keep_size",
-                format!("the server gives a slot up when it is {keep} MB behind: a chain breaks easily"),
+                format!("the server invalidates a slot that is {keep} MB behind, so a chain can break easily"),
             )
             .mend("ALTER SYSTEM SET max_slot_wal_keep_size = '16GB'; SELECT pg_reload_conf();"),
         ),
         i64::MIN..0 => findings.push(Finding::new(
             Severity::Note,
             "max_slot_wal_keep_size",
-            "the server sets a slot no limit: only Holdfast's own budget keeps a stuck slot from filling the disk",
+            "the server does not limit the WAL that a slot retains: only Holdfast's own budget keeps a stuck slot from filling the disk",
         )),
         SMALL_KEEP_MB.. => {}
     }
@@ -189,7 +190,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
             Finding::new(
                 Severity::Warning,
                 "idle_replication_slot_timeout",
-                format!("the server gives a slot up that was not read for {idle} (its unit is the server's): backups must be more frequent"),
+                format!("the server invalidates a slot that is idle for {idle} (in the setting's unit): backups must run more often than that"),
             )
             .mend("ALTER SYSTEM SET idle_replication_slot_timeout = 0; SELECT pg_reload_conf();"),
         );
@@ -221,7 +222,7 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
         .map(|row| {
             let (gid, database, since): (String, String, String) = (row.get(0), row.get(1), row.get(2));
             let message = format!(
-                "prepared at {since} in database {database}: a hold waits for its end, and until then vacuum cannot clean up"
+                "prepared at {since} in database {database}: a hold waits for it to end, and until then vacuum cannot clean up"
             );
             let about = format!("prepared transaction {gid}");
             Finding::new(Severity::Warning, about, message)
@@ -238,8 +239,10 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
         .await?;
     findings.extend(writers.iter().map(|row| {
         let (pid, role, since): (i32, String, String) = (row.get(0), row.get(1), row.get(2));
-        let message =
-            format!("of role {role}, it has been writing since {since}: a hold waits for its end");
+        let message = format!(
+            "it belongs to role {role} and has been writing since {since}: a hold waits for it to \
+             end"
+        );
         Finding::new(
             Severity::Warning,
             format!("transaction of process {pid}"),
@@ -272,13 +275,13 @@ async fn idle_slots(session: &Session) -> Result<Vec<Finding>, Fault> {
         .map(|row| {
             let (slot, kept): (String, i64) = (row.get(0), row.get(1));
             let message = format!(
-                "nobody reads it now, and it keeps {} MiB of log",
+                "it is inactive, and retains {} MiB of WAL",
                 kept >> 20
             );
             let drop = format!("SELECT pg_drop_replication_slot({});", literal(&slot));
             let mend = match slot.starts_with(PREFIX) {
                 true => format!(
-                    "do not drop it while `holdfast hold list` of the cluster that made it has its number; otherwise: {drop}"
+                    "do not drop it while `holdfast hold list` shows its number on the cluster that created it; otherwise: {drop}"
                 ),
                 false => format!("{drop} -- if nobody needs it"),
             };

@@ -21,9 +21,7 @@ pub(super) async fn log_in(
     loop {
         match wire.receive().await? {
             Message::AuthenticationOk if dsn.binding == Binding::Require && !bound => {
-                return Err(refused(
-                    "the server did not bind the login to the TLS channel",
-                ));
+                return Err(refused("the server did not use channel binding"));
             }
             Message::AuthenticationOk => break,
             Message::AuthenticationCleartextPassword => {
@@ -39,7 +37,7 @@ pub(super) async fn log_in(
             Message::AuthenticationSasl(body) => bound = scram(wire, dsn, &body).await?,
             _ => {
                 return Err(
-                    refused("the server asks for a way to log in that is not offered")
+                    refused("the server requires an unsupported authentication method")
                         .hint("use scram-sha-256, md5, password, cert or trust in pg_hba.conf"),
                 );
             }
@@ -81,20 +79,20 @@ async fn scram(wire: &mut Wire, dsn: &Dsn, body: &AuthenticationSaslBody) -> Res
         None => (sasl::SCRAM_SHA_256, sasl::ChannelBinding::unsupported()),
     };
     if !offered.contains(&mechanism) {
-        return Err(refused("the server offers no SCRAM-SHA-256"));
+        return Err(refused("the server does not offer SCRAM-SHA-256"));
     }
     let mut scram = sasl::ScramSha256::new(password(dsn)?, binding);
     wire.send(|buffer| frontend::sasl_initial_response(mechanism, scram.message(), buffer))
         .await?;
     let Message::AuthenticationSaslContinue(body) = wire.receive().await? else {
-        return Err(refused("the server broke off the login"));
+        return Err(refused("the server aborted the login"));
     };
-    let wrong = |_| refused("the server's part of the login is wrong");
+    let wrong = |_| refused("the server's authentication response is invalid");
     scram.update(body.data()).map_err(wrong)?;
     wire.send(|buffer| frontend::sasl_response(scram.message(), buffer))
         .await?;
     let Message::AuthenticationSaslFinal(body) = wire.receive().await? else {
-        return Err(refused("the server broke off the login"));
+        return Err(refused("the server aborted the login"));
     };
     scram.finish(body.data()).map_err(wrong)?;
     Ok(mechanism == sasl::SCRAM_SHA_256_PLUS)

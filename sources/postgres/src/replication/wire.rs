@@ -144,13 +144,13 @@ fn server_error(mut fields: ErrorFields<'_>) -> Fault {
 pub(super) fn malformed(error: &std::io::Error) -> Fault {
     Fault::new(
         ErrorCode::Internal,
-        format!("the replication protocol was not kept: {error}"),
+        format!("replication protocol violation: {error}"),
     )
 }
 
 fn broken(error: &std::io::Error) -> Fault {
     Fault::new(
         ErrorCode::Unavailable,
-        format!("the connection to the server broke: {error}"),
+        format!("the connection to the server was lost: {error}"),
     )
 }

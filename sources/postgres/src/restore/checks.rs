@@ -116,7 +116,7 @@ impl WorkDatabase {
         (condition, keys): (&str, &str),
         running_paths: &BTreeMap<(String, String), String>,
     ) -> Result<bool, Fault> {
-        let context = "cannot put checks off until the rows are there";
+        let context = "cannot postpone check constraints until the rows are loaded";
         let first = self.marks.with_prefix(session, "check/").await?.len() / 2;
         let mut number = first;
         let checks = match &self.stages {
@@ -202,7 +202,7 @@ impl WorkDatabase {
             };
             let step = Step {
                 mark: format!("back/{mark}"),
-                name: "a check".to_owned(),
+                name: "a check constraint".to_owned(),
                 sql,
                 lookup,
                 ..Step::default()

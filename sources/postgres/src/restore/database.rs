@@ -102,7 +102,7 @@ impl DatabaseRestore {
                 .filter(|name| *name != "pg_default" && tablespaces.contains(*name));
             let major = session.info().major();
             let sql = self.facts.create(self.hidden(), major, tablespace);
-            let context = format!("cannot make database {}", self.name.escape_debug());
+            let context = format!("cannot create database {}", self.name.escape_debug());
             run(&session, &context, &sql).await?;
         }
         let closed = format!(
@@ -121,7 +121,7 @@ impl DatabaseRestore {
     /// Only a superuser can assign objects in `public` to a role that may not create any there, and
     /// only the database's owner may create them.
     async fn give_to_owner(&self, session: &Session) -> Result<(), Fault> {
-        let context = "cannot give the hidden database to its owner";
+        let context = "cannot set the owner of the hidden database";
         let owner = &self.facts.owner;
         let sql = format!(
             "SELECT FROM pg_catalog.pg_roles WHERE rolname = {} AND pg_catalog.pg_has_role(oid, 'USAGE')",

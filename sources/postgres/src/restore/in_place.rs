@@ -13,7 +13,7 @@ use crate::session::Session;
 use crate::text_row::{ask, run};
 use holdfast_types::{ErrorCode, Fault};
 
-const CONTEXT: &str = "cannot restore into the database that exists";
+const CONTEXT: &str = "cannot restore into the existing database";
 
 /// The suffix that turns the name of the marks schema into that of the marker schema, which claims
 /// the whole database for the restore.
@@ -45,7 +45,7 @@ impl DatabaseRestore {
         let shown = name.escape_debug();
         if !target.has_database(maintenance, name).await? {
             let message = format!(
-                "there is no database {shown}, and the role that restores may not create databases"
+                "database {shown} does not exist, and the restoring role may not create databases"
             );
             let hint = "create an empty database of that name, or ALTER ROLE … CREATEDB";
             return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(hint));
@@ -58,13 +58,14 @@ impl DatabaseRestore {
         if let Some(why) = other_encoding(&self.facts, &there) {
             return Err(Fault::new(
                 ErrorCode::FailedPrecondition,
-                format!("database {shown} cannot be restored into: {why}"),
+                format!("cannot restore into database {shown}: {why}"),
             )
-            .hint("create it anew with that encoding"));
+            .hint("recreate it with the backup's encoding"));
         }
         let order = other_order(&self.facts, &there).map(|order| format!("; {order}"));
         Ok(format!(
-            "the role may not create databases: everything goes into the empty one of that name{}",
+            "the role may not create databases, so everything is restored into the existing empty \
+             database{}",
             order.unwrap_or_default()
         ))
     }
@@ -107,7 +108,7 @@ async fn is_occupied(session: &Session, sign: &str) -> Result<bool, Fault> {
 /// Describes an encoding mismatch, which prevents loading the rows.
 fn other_encoding(facts: &DatabaseFacts, there: &DatabaseFacts) -> Option<String> {
     let (from, to) = (&facts.locale.encoding, &there.locale.encoding);
-    (from != to).then(|| format!("its encoding is {to}, and that of the backup is {from}"))
+    (from != to).then(|| format!("its encoding is {to}, but the backup's is {from}"))
 }
 
 /// Describes a difference in sort order between the source and the existing database.
@@ -117,7 +118,7 @@ fn other_order(facts: &DatabaseFacts, there: &DatabaseFacts) -> Option<String> {
         locale.locale.clone().unwrap_or(locale.collate.clone())
     };
     let (from, to) = (order(facts), order(there));
-    (from != to).then(|| format!("it sorts text by {to}, and the source by {from}"))
+    (from != to).then(|| format!("its collation is {to}, but the source's is {from}"))
 }
 
 impl Target {
@@ -152,7 +153,10 @@ impl Target {
             if now == before {
                 return Err(Fault::new(
                     ErrorCode::FailedPrecondition,
-                    format!("cannot empty the database again: {} stays", now.concat()),
+                    format!(
+                        "cannot empty the database again: {} cannot be dropped",
+                        now.concat()
+                    ),
                 ));
             }
             for row in objects {

@@ -204,7 +204,8 @@ impl RunningSteps {
                 _ = &mut over => return,
                 () = tokio::time::sleep(PROGRESS_POLL_INTERVAL) => {}
             }
-            let Ok(built) = ask(session, "cannot read the progress of indexes", BUILT).await else {
+            let Ok(built) = ask(session, "cannot read the progress of index builds", BUILT).await
+            else {
                 return;
             };
             // Hold the lock, so that a step that ends meanwhile is reported afterwards.

@@ -128,7 +128,7 @@ pub(crate) async fn verify_noted(
     rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
     note: impl FnOnce() -> Option<String> + Send,
 ) -> Result<LoadOutcome, Fault> {
-    let context = "cannot keep what was verified";
+    let context = "cannot record the verification result";
     let mark = format!("part/{part}");
     if marks.with_prefix(session, &mark).await?.contains(&mark) {
         return Ok(LoadOutcome::AlreadyLoaded);
@@ -329,9 +329,9 @@ async fn onward_statement(
 /// code may put anything from a row in its message.
 pub(super) fn without_values(fault: Fault) -> Fault {
     let why = match fault.code {
-        ErrorCode::NotFound => "a value refers to an object that does not exist there",
+        ErrorCode::NotFound => "a value refers to an object that does not exist on the target",
         _ if fault.message.ends_with(RAISED) => {
-            "code of the database refuses a row; the server's log has its words (P0001)"
+            "user-defined code rejected a row; see the server's log for its message (P0001)"
         }
         _ => return fault,
     };

@@ -46,7 +46,7 @@ pub(super) async fn make(
     {
         return Ok(());
     }
-    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "a step without a search path")))
+    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "a step has no search path")))
 }
 
 async fn begin(
@@ -123,12 +123,13 @@ async fn make_under(
         ErrorCode::FailedPrecondition,
         format!("{context}: {CHANGED}"),
     )
-    .hint("make it by hand, from the statement that SHOW BACKUP SCHEMAS gives"))
+    .hint("create it manually, with the statement from SHOW BACKUP SCHEMAS"))
 }
 
 /// The message for an object whose text does not name its operators, and that would resolve to
 /// different ones.
-const CHANGED: &str = "under no search path does its text use the operators that it used";
+const CHANGED: &str =
+    "no search path resolves its definition to the operators that it used on the source";
 
 /// Builds the statement that sets the search path for the current transaction.
 pub(super) fn set_path(path: &str) -> String {

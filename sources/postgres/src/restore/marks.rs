@@ -65,7 +65,7 @@ impl Marks {
     /// The query fails.
     pub async fn exist(&self, session: &Session) -> Result<bool, Fault> {
         let sql = format!("SELECT to_regclass({}) IS NOT NULL", literal(&self.table()));
-        let rows = ask(session, "cannot read the restore's marks", &sql).await?;
+        let rows = ask(session, "cannot read the restore's progress records", &sql).await?;
         Ok(rows.first().is_some_and(|row| row.flag(0)))
     }
 
@@ -97,7 +97,7 @@ impl Marks {
             self.fleeting_table(),
             literal(prefix)
         );
-        let rows = ask(session, "cannot read the restore's marks", &sql).await?;
+        let rows = ask(session, "cannot read the restore's progress records", &sql).await?;
         Ok(rows.into_iter().map(|row| row.text(0)).collect())
     }
 
@@ -112,7 +112,7 @@ impl Marks {
             self.table(),
             literal(prefix)
         );
-        let rows = ask(session, "cannot read the restore's marks", &sql).await?;
+        let rows = ask(session, "cannot read the restore's progress records", &sql).await?;
         Ok(rows
             .into_iter()
             .map(|row| (row.text(0), row.text(1)))

@@ -174,7 +174,7 @@ impl WorkDatabase {
             return Ok(None);
         }
         let (mut paths, mut functions) = (Vec::new(), Vec::new());
-        let context = "cannot see what a materialized view runs";
+        let context = "cannot read the functions that a materialized view calls";
         for row in ask(session, context, &runs(view)).await? {
             match row.maybe(2) {
                 Some(function) => functions.push(function.to_owned()),

@@ -24,7 +24,8 @@ use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
 /// The hint for a role that does not exist.
-pub(crate) const MISSING_ROLE: &str = "create the role (a restore of the whole source brings its roles along), or use skip_missing_roles";
+pub(crate) const MISSING_ROLE: &str =
+    "create the role (a restore of the whole source includes its roles), or use skip_missing_roles";
 
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +71,7 @@ impl Finding {
 
     /// Creates a finding for an object that is restored unchanged.
     pub(crate) fn restored(object: impl Into<String>) -> Self {
-        Self::new(object, Level::Restored, "is restored as it was")
+        Self::new(object, Level::Restored, "is restored unchanged")
     }
 
     /// Creates a finding that needs no job note.

@@ -71,7 +71,7 @@ impl DatabaseRestore {
         }
         let name = self.free_name(session).await?;
         Ok(Some(match name == self.name {
-            true => "takes the place of the empty database of that name".to_owned(),
+            true => "replaces the empty database of that name".to_owned(),
             false => self.explain_name(name),
         }))
     }
@@ -79,7 +79,7 @@ impl DatabaseRestore {
     /// Explains why the database gets the fallback name.
     fn explain_name(&self, name: &str) -> String {
         format!(
-            "every server has a database of that name, and the one here is not empty: this one is restored as {}",
+            "every server has a database of that name, and this server's is not empty, so the backup's is restored as {}",
             name.escape_debug()
         )
     }
@@ -88,11 +88,11 @@ impl DatabaseRestore {
         Fault::new(
             ErrorCode::AlreadyExists,
             format!(
-                "there is a database {} already, and it is not empty, or not the role's",
+                "database {} already exists, and is either not empty or not owned by the role",
                 self.name.escape_debug()
             ),
         )
-        .hint("restore it under another name with new_db_name, or drop or rename the one that is there")
+        .hint("restore it under another name with new_db_name, or drop or rename the existing database")
     }
 
     /// Builds the error for a restored database that was dropped externally.
@@ -100,7 +100,7 @@ impl DatabaseRestore {
         Fault::new(
             ErrorCode::NotFound,
             format!(
-                "the restore of database {} is gone",
+                "the partly restored database {} is gone",
                 self.name.escape_debug()
             ),
         )
@@ -259,12 +259,13 @@ impl DatabaseRestore {
         end_sessions(session, &replaced).await?;
         run(
             session,
-            "cannot keep the database that was there",
+            "cannot preserve the existing database",
             &durable_transaction(&sql),
         )
         .await?;
         progress.warning(&format!(
-            "somebody made something in the empty database that had the name: it is now {}",
+            "objects were created in the empty database that had this name, so it was renamed to \
+             {}",
             kept.escape_debug()
         ));
         Ok(())
@@ -332,7 +333,7 @@ async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
            AND (usesysid IS NULL AND pg_catalog.current_setting('is_superuser') = 'on' OR pg_catalog.pg_has_role(usesysid, 'USAGE'))",
         literal(database)
     );
-    let context = "cannot end sessions in a database of the restore";
+    let context = "cannot terminate sessions in a database of the restore";
     for _ in 0..MAX_SESSION_POLLS {
         if ask(session, context, &sql).await?.is_empty() {
             break;

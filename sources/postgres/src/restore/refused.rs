@@ -51,7 +51,7 @@ pub(super) enum StepFallback {
 pub(super) async fn is_final(session: &Session, fault: &Fault) -> bool {
     match sql_state(fault) {
         Some(state) if ELSEWHERE.iter().any(|it| state.starts_with(it)) => {
-            let context = "cannot go on after an error";
+            let context = "cannot continue after an error";
             ask(session, context, "SELECT 1").await.is_ok()
         }
         _ => !fault.is_retryable(),
@@ -358,7 +358,8 @@ impl WorkDatabase {
             if statement.starts_with("SET ROLE ") {
                 let name = &step.name;
                 progress.warning(&format!(
-                    "what another role granted in {name} is granted by the owner: {reason}"
+                    "privileges that another role granted in {name} are granted by the owner \
+                     instead: {reason}"
                 ));
                 continue;
             }
@@ -409,7 +410,7 @@ fn tell(
 ) -> Result<(), Fault> {
     if mark.starts_with(AS_IT_WAS) {
         progress.warning(&match mend {
-            Some(mend) => format!("{what}; to mend it: {mend}"),
+            Some(mend) => format!("{what}; to fix it: {mend}"),
             None => what.to_owned(),
         });
         return Ok(());

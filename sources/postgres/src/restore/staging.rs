@@ -171,7 +171,7 @@ impl TableRestore {
                 marks.statement(EXPRESSIONS, Some(&expressions)),
                 marks.statement(ARCHIVE, Some(&hex))
             );
-            run(&session, "cannot keep the tables' definitions", &sql).await?;
+            run(&session, "cannot save the table definitions", &sql).await?;
         }
         let steps = self.steps(&session).await?;
         self.work_db
@@ -195,11 +195,11 @@ impl TableRestore {
 
     /// Returns the plan for the definitions that were stored when the tables were prepared.
     async fn steps(&self, session: &Session) -> Result<Plan, Fault> {
-        let damaged = || Fault::new(ErrorCode::Corrupted, "the tables' definitions are damaged");
+        let damaged = || Fault::new(ErrorCode::Corrupted, "the table definitions are damaged");
         let hex = self.stored(session).await?.ok_or_else(|| {
             Fault::new(
                 ErrorCode::FailedPrecondition,
-                "the tables' definitions were not prepared",
+                "the table definitions were not prepared",
             )
         })?;
         let mut bytes = Vec::with_capacity(hex.len() / 2);
@@ -419,7 +419,7 @@ impl TableRestore {
                 return Err(Fault::new(
                     ErrorCode::NotFound,
                     format!(
-                        "the restore of table {}.{} is gone",
+                        "the partly restored table {}.{} is gone",
                         table.to_schema.escape_debug(),
                         table.to_name.escape_debug()
                     ),
@@ -434,7 +434,7 @@ impl TableRestore {
     /// # Errors
     /// Any server error.
     pub async fn discard(&self) -> Result<(), Fault> {
-        let context = "cannot throw the restored tables away";
+        let context = "cannot discard the restored tables";
         let maintenance = self.work_db.target.maintenance().await?;
         self.drop_scratch(&maintenance).await?;
         let session = self.work_db.open().await?;

@@ -46,7 +46,7 @@ impl WorkDatabase {
             tables.push((row.text(0), bytes, path));
             all += bytes;
         }
-        progress.phase("statistics for the planner", tables.len(), all);
+        progress.phase("planner statistics", tables.len(), all);
         let tables = in_groups(
             tables,
             |(_, bytes, _)| *bytes,

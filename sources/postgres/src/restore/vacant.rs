@@ -8,7 +8,7 @@ use crate::text_row::ask;
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
-const CONTEXT: &str = "cannot look into the database of that name";
+const CONTEXT: &str = "cannot inspect the existing database of that name";
 
 /// The system catalogs of user objects, in a valid drop order.
 const CATALOGS: [&str; 23] = [

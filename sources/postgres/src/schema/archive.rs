@@ -90,12 +90,15 @@ fn unknown_format(version: u32) -> Fault {
     Fault::new(
         ErrorCode::Unsupported,
         format!(
-            "the schema archive is of format {}.{}, which cannot be read",
+            "the schema archive has format {}.{}, which this build cannot read",
             version >> 8,
             version & 0xFF
         ),
     )
-    .hint("formats 1.14 to 1.16 are read: use pg_dump of PostgreSQL 14 to 19, or a newer Holdfast")
+    .hint(
+        "formats 1.14 to 1.16 are supported: use pg_dump from PostgreSQL 14 to 19, or a newer \
+         Holdfast",
+    )
 }
 
 /// Reads the fields of an archive.
@@ -110,7 +113,7 @@ impl<'a> ArchiveReader<'a> {
     fn open(bytes: &'a [u8]) -> Result<Self, Fault> {
         let rest = bytes
             .strip_prefix(MAGIC)
-            .ok_or_else(|| damaged("it does not begin as one"))?;
+            .ok_or_else(|| damaged("its header is not recognised"))?;
         let mut reader = Self {
             rest,
             version: 0,
@@ -125,7 +128,7 @@ impl<'a> ArchiveReader<'a> {
         reader.int_size = usize::from(reader.byte()?);
         reader.offset_size = usize::from(reader.byte()?);
         if !(1..=8).contains(&reader.int_size) || !(1..=8).contains(&reader.offset_size) {
-            return Err(damaged("impossible sizes of numbers"));
+            return Err(damaged("invalid integer sizes"));
         }
         if reader.byte()? != FORMAT_CUSTOM {
             return Err(Fault::new(
@@ -155,7 +158,7 @@ impl<'a> ArchiveReader<'a> {
         let count = usize::try_from(count)
             .ok()
             .filter(|count| *count <= MAX_ARCHIVE_ENTRIES)
-            .ok_or_else(|| damaged("an impossible number of entries"))?;
+            .ok_or_else(|| damaged("an invalid number of entries"))?;
         let mut entries = Vec::new();
         for _ in 0..count {
             entries.push(self.entry()?);
@@ -190,7 +193,7 @@ impl<'a> ArchiveReader<'a> {
             .iter()
             .rev()
             .fold(0u64, |value, byte| value << 8 | u64::from(*byte));
-        let magnitude = i32::try_from(magnitude).map_err(|_| damaged("a number too large"))?;
+        let magnitude = i32::try_from(magnitude).map_err(|_| damaged("a number is too large"))?;
         Ok(if negative { -magnitude } else { magnitude })
     }
 

@@ -64,7 +64,7 @@ pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<V
     program
         .output(MAX_ARCHIVE_BYTES)
         .await
-        .map_err(|fault| fault.context("cannot take the schema"))
+        .map_err(|fault| fault.context("cannot dump the schema"))
 }
 
 /// Checks that pg_dump can connect to the server. It uses libpq, which has its own rules for
@@ -82,7 +82,7 @@ pub async fn try_connection(tool: &DumpTool, dsn: &Dsn) -> Result<(), Fault> {
         .envs(environment(dsn)?);
     match program.output(MAX_ARCHIVE_BYTES).await {
         Err(fault) if !fault.message.contains("schemas") => Err(fault
-            .context("pg_dump does not reach the server")
+            .context("pg_dump cannot connect to the server")
             .hint("pg_dump reads the schema with the same connection string; see \"Connection strings\" in docs/POSTGRES.md")),
         Ok(_) | Err(_) => Ok(()),
     }
@@ -142,16 +142,18 @@ fn environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
         if file.contains("-----BEGIN") {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
-                "pg_dump takes certificates and keys from files, not as text",
+                "pg_dump needs certificates and keys as files, not as inline text",
             )
-            .hint("put them into files on every worker and name those in the connection string"));
+            .hint(
+                "put them in files on every worker, and give the paths in the connection string",
+            ));
         }
         list.push((name, file));
     }
     Ok(list)
 }
 
-/// Where there is no file, nor can be: libpq then goes on without one.
+/// A path that cannot exist, so that libpq continues without the file.
 const NO_FILE: &str = "/dev/null/none";
 
 /// Returns the CA file for libpq, with the same authorities that our own sessions trust. By default
@@ -168,9 +170,9 @@ fn authorities(dsn: &Dsn) -> Result<Option<String>, Fault> {
             .ok_or_else(|| {
                 Fault::new(
                     ErrorCode::Unsupported,
-                    "the system has no file with the certificates of all authorities, which pg_dump needs",
+                    "pg_dump needs a file of trusted root certificates, and the system has none",
                 )
-                .hint("name a file with sslrootcert, or with the variable SSL_CERT_FILE of the worker")
+                .hint("give a file in sslrootcert, or in the worker's SSL_CERT_FILE variable")
             }),
     }
 }

@@ -19,7 +19,7 @@ pub(crate) const OWN_PUBLICATIONS: &str = "holdfast_";
 const MAX_REPAIR_SQL_BYTES: usize = 320;
 
 /// The hint for an object whose definition is too long to show or may contain a password.
-const SEE_BACKUP: &str = "make it with its definition, which SHOW BACKUP SCHEMAS shows";
+const SEE_BACKUP: &str = "create it with the definition from SHOW BACKUP SCHEMAS";
 
 /// Selects which parts of an archive are restored, and how.
 #[derive(Debug, Clone, PartialEq, Eq)]

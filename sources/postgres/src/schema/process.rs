@@ -82,7 +82,10 @@ impl Program {
             .kill_on_drop(true);
         let mut child = command.spawn().map_err(failed)?;
         let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
-            return Err(Fault::new(ErrorCode::Internal, "a program without pipes"));
+            return Err(Fault::new(
+                ErrorCode::Internal,
+                "the child process has no pipes",
+            ));
         };
         let (stdin, input) = (child.stdin.take(), self.input.as_bytes());
         let write_input = async {

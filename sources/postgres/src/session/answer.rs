@@ -69,7 +69,7 @@ pub(super) async fn ask(session: &Session) -> Result<ServerInfo, Fault> {
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "the server is PostgreSQL {}, and {OLDEST} is the oldest that can be backed up",
+                "the server is PostgreSQL {}, but the oldest supported version is {OLDEST}",
                 info.major()
             ),
         )

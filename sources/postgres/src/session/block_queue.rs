@@ -320,7 +320,7 @@ impl Splitter {
                 self.through.extend_from_slice(header);
             }
             RowRoute::Queue if body > MAX_MESSAGE => {
-                let error = "the server sent a row that is longer than any can be";
+                let error = "the server sent a row that exceeds the size limit";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
             RowRoute::Queue if self.block.capacity() - self.block.len() < body => {

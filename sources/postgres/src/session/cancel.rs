@@ -31,7 +31,7 @@ impl Canceller {
     pub async fn cancel(&self) {
         let asked = tokio::time::timeout(CANCEL_DEADLINE, self.ask()).await;
         if !matches!(asked, Ok(Ok(()))) {
-            tracing::debug!(server = %self.dsn, "a statement could not be cancelled; its connection is cut");
+            tracing::debug!(server = %self.dsn, "a statement could not be cancelled; closing its connection");
         }
     }
 

@@ -172,12 +172,14 @@ fn code(state: &SqlState) -> ErrorCode {
 fn hint(state: &SqlState) -> Option<&'static str> {
     Some(match state.code() {
         "28P01" | "28000" => "check the role, its password and pg_hba.conf",
-        "42501" => "grant the role what it lacks: `holdfast source check` prints the statement",
+        "42501" => {
+            "grant the role the missing privilege: `holdfast source check` prints the statement"
+        }
         "26000" | "42P05" => {
             "connect to the server directly: a pooler that shares connections cannot be used"
         }
         "53300" => "raise max_connections, or give the source fewer streams",
-        "55P03" => "another transaction holds the lock: it is tried again",
+        "55P03" => "another transaction holds the lock: Holdfast will retry",
         "53400" => {
             "raise max_replication_slots or max_wal_senders, or drop a slot that nobody uses"
         }

@@ -118,7 +118,7 @@ async fn verify(session: &Session, wanted: &[(&str, &str)]) -> Result<(), Fault>
         if !shown.eq_ignore_ascii_case(value) {
             return Err(Fault::new(
                 ErrorCode::Unsupported,
-                format!("the session does not keep its settings: {name} is not what it was set to"),
+                format!("the session does not keep its settings: {name} changed after it was set"),
             )
             .hint(
                 "connect to the server directly: a pooler that shares connections cannot be used",

@@ -47,7 +47,7 @@ pub(super) async fn load(env: &Env, dsn: &Dsn) -> Result<ClientConfig, Fault> {
             }
             let bytes = disk.read(place).map_err(|error| {
                 refused(format!("the file {} cannot be read: {error}", place.escape_debug()))
-                    .hint("the file must be on the worker that connects; its text may stand in the connection string instead")
+                    .hint("the file must be on the worker that connects; or put its contents in the connection string instead")
             })?;
             Ok(without_mark(&bytes).to_vec())
         };
@@ -102,9 +102,9 @@ fn handshake_failed(dsn: &Dsn, error: &std::io::Error) -> Fault {
             "the certificate of {} is not trusted: {reason}",
             dsn.address()
         ))
-        .hint("sslrootcert must hold the root authority, no certificate may have expired, and for sslmode=verify-full the certificate must name the host"),
-        Some(reason) => refused(format!("no TLS with {}: {reason}", dsn.address())),
-        None => unreachable(dsn, format!("the TLS handshake broke off: {error}")),
+        .hint("sslrootcert must contain the root CA, no certificate may have expired, and for sslmode=verify-full the certificate must name the host"),
+        Some(reason) => refused(format!("cannot use TLS with {}: {reason}", dsn.address())),
+        None => unreachable(dsn, format!("the TLS handshake failed: {error}")),
     }
 }
 
@@ -132,16 +132,16 @@ fn configuration(
         (Some(certificate), Some(key)) => {
             let chain = certificates(&read(certificate)?)?;
             let key = PrivateKeyDer::from_pem_slice(&read(key.expose())?).map_err(|_| {
-                refused("sslkey holds no private key in PEM without a passphrase".to_owned())
+                refused("sslkey must contain a PEM private key without a passphrase".to_owned())
             })?;
             builder
                 .with_client_auth_cert(chain, key)
-                .map_err(|error| refused(format!("the client certificate is no good: {error}")))?
+                .map_err(|error| refused(format!("the client certificate is invalid: {error}")))?
         }
         (None, None) => builder.with_no_client_auth(),
         (Some(_), None) | (None, Some(_)) => {
             return Err(refused(
-                "sslcert and sslkey are given together or not at all".to_owned(),
+                "sslcert and sslkey must be given together".to_owned(),
             ));
         }
     };
@@ -155,7 +155,7 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Fault> {
     match read {
         Ok(list) if !list.is_empty() => Ok(list),
         Ok(_) | Err(_) => Err(refused(
-            "a file of certificates holds none in PEM".to_owned(),
+            "a certificate file contains no PEM certificates".to_owned(),
         )),
     }
 }
@@ -164,9 +164,9 @@ fn system_roots() -> Result<Vec<CertificateDer<'static>>, Fault> {
     let list = rustls_native_certs::load_native_certs().certs;
     if list.is_empty() {
         return Err(refused(
-            "there is no authority to check the server's certificate with".to_owned(),
+            "there are no root certificates to verify the server's certificate with".to_owned(),
         )
-        .hint("name a file of certificates with sslrootcert"));
+        .hint("give a certificate file in sslrootcert"));
     }
     Ok(list)
 }

@@ -89,11 +89,11 @@ pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<Transport, Fault> {
         false => Err(Fault::new(
             ErrorCode::FailedPrecondition,
             format!(
-                "{dsn} offers no TLS, and sslmode={} asks for it",
+                "{dsn} does not offer TLS, but sslmode={} requires it",
                 dsn.tls.as_str()
             ),
         )
-        .hint("switch on ssl on the server, or connect with sslmode=prefer")),
+        .hint("enable ssl on the server, or connect with sslmode=prefer")),
     }
 }
 
@@ -129,7 +129,7 @@ async fn ask_for_tls(socket: &mut Box<dyn Socket>) -> io::Result<bool> {
         b'N' => Ok(false),
         _ => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            "what answers there is not PostgreSQL",
+            "the server at that address is not PostgreSQL",
         )),
     }
 }

@@ -75,7 +75,7 @@ async fn every_relation_is_named_with_what_is_done_about_it() {
     let all = job.member.look_at_holds().await.expect("a look");
     assert!(all.iter().any(|it| it.name == hold.name), "{all:?}");
     let publication = |name: &str| said(&check, &format!("database {other}: publication {name}"));
-    assert!(publication("holdfast_gone_7")[0].1.contains("left behind"));
+    assert!(publication("holdfast_gone_7")[0].1.contains("orphaned"));
     assert_eq!(publication("holdfast_test_70"), [], "it is read");
     job.member.release(job.hold).await.expect("released");
 }

@@ -65,7 +65,7 @@ async fn a_damaged_table_is_left_out_until_it_is_repaired() {
             let (said, count) = problems(&job);
             let expected = "public.bad is not in the backup: invalid page in block 5";
             assert!(said.contains(expected), "{layer}: {said}");
-            assert!(said.contains("to mend it: REINDEX TABLE"), "{said}");
+            assert!(said.contains("to fix it: REINDEX TABLE"), "{said}");
             assert_eq!(count, 1, "{said}");
             let held = &job.settled.last().expect("one").relations[0];
             let missing = MissingObjects::of_definition(&held.definition).0;
@@ -238,7 +238,7 @@ async fn databases_that_fail_at_the_end_cost_no_others() {
     settled.expect("the others are settled");
     job.chain.0.push(layer);
     let (said, count) = problems(&job);
-    let expected = "database broken is not in the backup: cannot take the schema";
+    let expected = "database broken is not in the backup: cannot dump the schema";
     assert!(said.contains(expected), "{said}");
     assert_eq!(count, 1, "nobody misses the other: {said}");
     job.compare(&["shop"]).await;

@@ -54,7 +54,7 @@ async fn relations_that_were_rewritten_are_named_and_a_repeated_plan_says_the_sa
     span.settled();
     let notes = backup.notes.take();
     let copied = format!(
-        "database {database}: copied whole, because they were rewritten, altered or published anew since they were planned: \
+        "database {database}: copied whole, because they were rewritten, altered or republished after planning: \
          public.moved, public.widened"
     );
     assert!(notes.contains(&copied), "{notes:?}");
@@ -95,7 +95,7 @@ async fn who_holds_up_a_slot_is_shown_and_noted() {
     begun.await.expect("no panic").expect("a plan");
     let shown = shown.expect("what is waited for");
     assert!(shown.now[0].contains("gid in the way"), "{shown:?}");
-    let waited = "had to wait for transactions that write: prepared transaction";
+    let waited = "had to wait for write transactions: prepared transaction";
     assert_eq!(count(&notes, waited), 1, "{notes:?}");
     let prepared = "prepared transaction in the way: prepared at";
     assert_eq!(count(&notes, prepared), 1, "{notes:?}");
@@ -117,8 +117,7 @@ async fn a_standby_says_why_it_is_in_snapshot_mode_and_what_it_has_not() {
     let backup = job.backup(false);
     job.member.begin(&backup).await.expect("a plan");
     let notes = backup.notes.take();
-    let mode =
-        "backed up in snapshot mode, so that no incremental can follow: server: it is a standby";
+    let mode = "backed up in snapshot mode, so no incremental can follow: server: it is a standby";
     assert_eq!(count(&notes, mode), 1, "{notes:?}");
     let unlogged = format!("database {database}: public.gone, public.gone_too: it is unlogged");
     assert_eq!(count(&notes, &unlogged), 1, "{notes:?}");

@@ -261,7 +261,10 @@ async fn a_partitioned_table_brings_its_partitions() {
     }
     // One partition leaves and another arrives while the backup reads.
     let notes = job.notes.take().concat();
-    assert!(notes.contains("from now on: parts.low"), "{notes}");
+    assert!(
+        notes.contains("no longer in the backup: parts.low"),
+        "{notes}"
+    );
     job.chain.0.clear();
     let backup = job.backup(false);
     let relations = job.member.begin(&backup).await.expect("begun");
@@ -274,7 +277,10 @@ async fn a_partitioned_table_brings_its_partitions() {
     let settled = job.settle_all(&backup, &relations, &layer).await;
     settled.expect("settled");
     let notes = job.notes.take().concat();
-    assert!(notes.contains("from now on: public.apart"), "{notes}");
+    assert!(
+        notes.contains("no longer in the backup: public.apart"),
+        "{notes}"
+    );
     job.chain.0.push(layer);
     let all = [
         "parts.high",

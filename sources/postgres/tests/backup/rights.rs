@@ -24,7 +24,7 @@ fn as_role(server: &'static Server, role: &str, database: &str, hold: u64) -> Jo
 fn mend(server: &Server, database: &str, job: &Job) -> Vec<String> {
     let problems: BTreeSet<String> = job.problems().into_iter().collect();
     for problem in &problems {
-        if let Some((_, statement)) = problem.split_once("; to mend it: ") {
+        if let Some((_, statement)) = problem.split_once("; to fix it: ") {
             server.psql(database, statement);
         }
     }
@@ -213,7 +213,7 @@ async fn databases_that_cannot_be_entered_are_left_out() {
     };
     job.compare(&["shop"]).await;
     // The database is now accessible, and the next layer copies it in full.
-    let (_, statement) = closed.split_once("; to mend it: ").expect("a statement");
+    let (_, statement) = closed.split_once("; to fix it: ").expect("a statement");
     server.psql("postgres", statement);
     server.psql("shop", "INSERT INTO t VALUES (2)");
     job.run(false).await.expect("an incremental");

@@ -49,7 +49,7 @@ async fn unlogged_tables_on_a_standby_are_definitions() {
     let found = check.findings.iter().find(|it| it.object == fleeting);
     let found = found.expect("it is told");
     assert_eq!(found.level, CheckLevel::Handled);
-    assert!(found.what.contains("primary alone"), "{found:?}");
+    assert!(found.what.contains("only the primary has"), "{found:?}");
     let numbers = check
         .findings
         .iter()

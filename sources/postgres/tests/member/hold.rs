@@ -141,7 +141,7 @@ async fn a_hold_is_placed_moved_on_and_released() {
     assert_eq!(
         gone(Some(&after), placed.start, &now),
         ErrorCode::HistoryGone,
-        "read by others"
+        "another client read it"
     );
     assert_eq!(
         gone(None, placed.start, &now),

@@ -15,7 +15,10 @@ async fn a_server_older_than_14_is_refused() {
     let fault = fault.expect_err("too old");
     assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
     assert!(fault.message.contains("PostgreSQL 13"), "{fault}");
-    assert!(fault.message.contains("14 is the oldest"), "{fault}");
+    assert!(
+        fault.message.contains("the oldest supported version is 14"),
+        "{fault}"
+    );
     assert!(fault.hint.is_some(), "{fault}");
     let fault = check(&env(), &dsn(&server, "postgres"), &Request::default()).await;
     let fault = fault.expect_err("too old");

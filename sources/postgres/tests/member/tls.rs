@@ -203,7 +203,7 @@ async fn tls_that_is_required_and_not_offered_is_an_error() {
     let server = Server::shared();
     let dsn = format!("{}?sslmode=require", server.dsn("postgres"));
     let fault = both(&dsn).await.expect_err("the server has no TLS");
-    assert!(fault.message.contains("offers no TLS"), "{fault}");
+    assert!(fault.message.contains("does not offer TLS"), "{fault}");
     let dsn = format!("{}?sslmode=prefer", server.dsn("postgres"));
     assert!(!both(&dsn).await.expect("plain"));
 }

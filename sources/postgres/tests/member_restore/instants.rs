@@ -91,7 +91,7 @@ const UNLOGGED: [(&str, &[&str]); 22] = [
     ("CREATE SCHEMA s_{n}", &["schema s_"]),
     (
         "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET work_mem = ''{n}MB''', current_database()); END $$",
-        &["settings of the database"],
+        &["database settings"],
     ),
     ("CREATE ROLE hf_{n}", &["role hf_"]),
     ("SELECT lo_from_bytea(0, 'one')", &["large objects"]),
@@ -335,7 +335,10 @@ impl World {
         match layers.restore(&restorer(&self.server), &restore).await {
             Ok(_) => {
                 let notes = restore.notes.take().concat();
-                assert!(!notes.contains("made and dropped"), "as of {at}: {notes}");
+                assert!(
+                    !notes.contains("created and dropped"),
+                    "as of {at}: {notes}"
+                );
                 let names =
                     "SELECT datname FROM pg_database WHERE datname LIKE 'then\\_%' ORDER BY 1";
                 let there = self.server.psql("postgres", names);
@@ -363,7 +366,7 @@ impl World {
             }
             Err(fault) => {
                 assert_eq!(fault.code, ErrorCode::NotCovered, "{fault:?}");
-                let (_, named) = fault.message.split_once("were then: ").expect("names");
+                let (_, named) = fault.message.split_once("at that time: ").expect("names");
                 for object in named.split("), ") {
                     let is_loose = object.contains("public.loose");
                     let is_unlogged = untold.iter().any(|name| object.contains(name));

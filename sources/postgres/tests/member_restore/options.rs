@@ -147,11 +147,11 @@ async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles()
     let check = worker.check(&restore, &store).await.expect("looked at");
     assert_eq!(check.blocking().count(), 0, "{:#?}", check.findings);
     for (object, what) in [
-        ("table s.t", "belongs to the role that restores"),
-        (name.as_str(), "belongs to the role that restores"),
-        ("policy s.t pair", "not for roles that do not exist"),
+        ("table s.t", "the restoring role will own it"),
+        (name.as_str(), "the restoring role will own it"),
+        ("policy s.t pair", "without the roles that do not exist"),
         ("policy s.t one", "left out"),
-        ("1 large objects", "belong to the role that restores"),
+        ("1 large objects", "belong to the restoring role"),
     ] {
         let (level, text) = said(&check, object);
         assert!(
@@ -252,7 +252,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
     let check = worker.check(&restore, &store).await.expect("looked at");
     let (level, what) = said(&check, "sequence public.lender_id_seq");
     assert!(
-        level == CheckLevel::Handled && what.contains("belongs to no column"),
+        level == CheckLevel::Handled && what.contains("not owned by any column"),
         "{what}"
     );
     store.restore(&worker, &restore).await.expect("restored");
@@ -282,7 +282,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
     for sequence in ["sequence far.free", "sequence public.lender_id_seq"] {
         let (level, what) = said(&check, sequence);
         assert!(
-            level == CheckLevel::Handled && what.contains("defaults that use it are left out"),
+            level == CheckLevel::Handled && what.contains("along with the defaults that use it"),
             "{sequence}: {what}"
         );
     }
@@ -299,7 +299,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
     let restore = tables(2104, &database, &all, plain);
     let check = worker.check(&restore, &store).await.expect("looked at");
     let (_, what) = said(&check, "sequence far.free");
-    assert!(what.contains("the one that is there is used"), "{what}");
+    assert!(what.contains("the existing one is used"), "{what}");
     store.restore(&worker, &restore).await.expect("restored");
     assert_eq!(defaults(&database).lines().count(), 5);
 }

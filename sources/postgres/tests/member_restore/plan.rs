@@ -186,7 +186,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     );
     let (level, what) = said("type kinds.colour");
     assert!(
-        level == CheckLevel::Handled && what.contains("is there is used"),
+        level == CheckLevel::Handled && what.contains("the existing one is used"),
         "{what}"
     );
     assert!(
@@ -215,7 +215,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     let found = worker.check(&fine, &store).await.expect("looked at");
     assert!(found.findings[0].object.ends_with("_b"), "{found:#?}");
     assert!(
-        found.mode.contains("1 database would be made"),
+        found.mode.contains("1 database would be created"),
         "{}",
         found.mode
     );
@@ -419,7 +419,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
     };
     let fault = worker.begin(&strict, &store).await;
     let fault = fault.expect_err("postgres is not empty");
-    let taken = "there is a database postgres already";
+    let taken = "database postgres already exists";
     assert!(fault.message.contains(taken), "{fault}");
     assert_eq!(new.psql("postgres", made), "0");
     // The non-empty database remains, and the restored one is created next to it.

@@ -363,12 +363,12 @@ async fn foreign_keys_that_point_nowhere_are_refused_or_skipped_and_rights_are_f
     let has = |sign: &str| notes.iter().any(|note| note.contains(sign));
     assert!(
         has("foreign key public.orders orders_customer_fkey: left out")
-            && has("neither is restored nor exists"),
+            && has("does not exist and is not being restored"),
         "{notes:?}"
     );
     assert!(
         has(&format!(
-            "rights: those of roles that do not exist are left out: {gone}"
+            "rights: left out for roles that do not exist: {gone}"
         )),
         "{notes:?}"
     );

@@ -83,7 +83,7 @@ async fn every_object_has_a_finding_and_what_cannot_be_is_said_before() {
     let found = blocking(&findings);
     for expected in [
         "extension citext: ",
-        "the server is PostgreSQL 14, the backup is of 15",
+        "the server is PostgreSQL 14, but the backup is from 15",
     ] {
         assert!(
             found.iter().any(|why| why.contains(expected)),

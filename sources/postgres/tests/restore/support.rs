@@ -260,7 +260,7 @@ impl RestoreProgress for Watch {
     }
 
     fn problem(&self, what: &str, mend: Option<&str>) -> Result<(), Fault> {
-        let text = format!("{what}; to mend it: {}", mend.unwrap_or_default());
+        let text = format!("{what}; to fix it: {}", mend.unwrap_or_default());
         // A problem is reported when it is found, and again at the end.
         if !self.warnings().contains(&text) {
             self.warning(&text);

@@ -21,9 +21,7 @@ impl<W> Contents<W> {
     fn take(&mut self, chunk: Bytes) -> Result<(), Fault> {
         self.stored = self.stored.saturating_add(chunk.len() as u64);
         if self.stored > MAX_LOGGED_OBJECT_BYTES {
-            return Err(misused(
-                "does not end an object that is larger than any part",
-            ));
+            return Err(misused("wrote an object larger than the maximum part size"));
         }
         if !chunk.is_empty() {
             self.chunks.push(chunk);
@@ -64,7 +62,7 @@ impl<W: Send + 'static> ObjectDraft<W> {
         match std::mem::replace(&mut self.state, DraftState::Lost) {
             DraftState::Ready(contents) => Ok(contents),
             DraftState::Packing(packing) => packing.await,
-            DraftState::Lost => Err(misused("goes on with an object that is lost")),
+            DraftState::Lost => Err(misused("continued writing an object that was lost")),
         }
     }
 

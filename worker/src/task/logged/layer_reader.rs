@@ -189,7 +189,7 @@ pub(super) async fn backup_of(
     let hold = context
         .grant
         .hold
-        .ok_or_else(|| Fault::new(ErrorCode::Internal, "the grant of a backup brings no hold"))?;
+        .ok_or_else(|| Fault::new(ErrorCode::Internal, "the grant for a backup has no hold"))?;
     let parent = match &spec.parent {
         None => Vec::new(),
         Some(_) => {

@@ -56,7 +56,7 @@ impl MemberObjects {
 fn not_listed(name: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        format!("a catalog speaks of object {name}, which its layer does not list"),
+        format!("a catalog refers to object {name}, which its layer does not list"),
     )
 }
 
@@ -219,7 +219,7 @@ impl JobLayers {
             let Some(object) = last.filter(|object| object.kind() == ObjectKind::Catalog) else {
                 return Err(Fault::new(
                     ErrorCode::Corrupted,
-                    format!("layer {} has no catalog of {name}", layer.manifest.path),
+                    format!("layer {} has no catalog for {name}", layer.manifest.path),
                 ));
             };
             let path = &layer.manifest.path;

@@ -93,7 +93,7 @@ fn unknown(job: &str) -> Halt {
 /// Returns the error for a source that violates its contract.
 fn misused(what: &str) -> Fault {
     Fault::new(ErrorCode::Internal, format!("the source {what}"))
-        .hint("this is a defect of holdfast: please report it")
+        .hint("this is a bug in holdfast: please report it")
 }
 
 /// Returns a span's relation from the grant. Only the plan knows it.
@@ -101,7 +101,7 @@ fn relation_of(span: &holdfast_proto::SpanWork) -> Result<&holdfast_types::Relat
     span.record.as_ref().ok_or_else(|| {
         Fault::new(
             ErrorCode::Internal,
-            format!("the grant does not bring relation {}", span.relation),
+            format!("the grant does not include relation {}", span.relation),
         )
     })
 }

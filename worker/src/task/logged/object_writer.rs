@@ -87,7 +87,7 @@ impl SpanObjects {
         let sequence = self.sequence.fetch_update(all, none, next).map_err(|_| {
             Fault::new(
                 ErrorCode::ResourceExhausted,
-                "a span has more parts than objects can be numbered",
+                "a span has too many parts to number its objects",
             )
             .hint("use a larger part size")
         })?;
@@ -173,7 +173,7 @@ impl ObjectWriter {
 
     fn begin(&mut self, columns: u16) -> Result<(), Fault> {
         if self.open.is_some() {
-            return Err(misused("begins an object before it has ended the last one"));
+            return Err(misused("began an object before ending the previous one"));
         }
         let writer = TupleFileWriter::new(columns, TupleFileOptions::default())?;
         self.open = Some(PendingObject {
@@ -185,19 +185,19 @@ impl ObjectWriter {
 
     async fn add(&mut self, rows: Bytes) -> Result<(), Fault> {
         let Some(open) = &mut self.open else {
-            return Err(misused("writes rows without having begun an object"));
+            return Err(misused("wrote rows without beginning an object"));
         };
         self.objects.context.activity.read(rows.len() as u64);
         let packing = move |writer: &mut TupleFileWriter| match writer.push(&rows)? {
             taken if taken == rows.len() => Ok(writer.take()),
-            _ => Err(misused("cuts a row in two")),
+            _ => Err(misused("split a row in two")),
         };
         open.draft.begin(packing).await
     }
 
     async fn end(&mut self) -> Result<Option<String>, Fault> {
         let Some(PendingObject { draft, counted }) = self.open.take() else {
-            return Err(misused("ends an object that it has not begun"));
+            return Err(misused("ended an object that it had not begun"));
         };
         let finish = |writer: TupleFileWriter| match writer.rows() {
             RowCount(0) => Ok(None),

@@ -35,11 +35,11 @@ pub(super) async fn run(context: &TaskContext, spec: &BackupSpec, member: u32) -
                 Fault::new(
                     ErrorCode::Unsupported,
                     format!(
-                        "database \"{}\" of member {name} has more relations than one backup can settle",
+                        "database \"{}\" of member {name} has more relations than one backup can handle",
                         relation.name.database.escape_debug()
                     ),
                 )
-                .hint("back up the tables that matter by name"),
+                .hint("back up the tables that you need by name"),
             ));
         }
     }
@@ -52,13 +52,13 @@ pub(super) async fn run(context: &TaskContext, spec: &BackupSpec, member: u32) -
     }
     // With several members, one may have none of the targets.
     if settling.is_empty() && !(backup.partial && others.is_empty()) {
-        return Err(broken(&name.to_string(), "names no database to settle"));
+        return Err(broken(&name.to_string(), "has no database to finish"));
     }
     for planned in &settling {
         if !planned.relation.name.is_database() {
             return Err(broken(
                 &name.to_string(),
-                "settles something that is no database",
+                "finishes a relation that is not a database",
             ));
         }
         batches.relation(&planned.relation).await?;

@@ -38,7 +38,7 @@ impl SpanFailure {
             return Err(told(halt));
         }
         let admission = match is_busy {
-            true => Err(misused("goes on after a call that it gave up")),
+            true => Err(misused("continued after abandoning a call")),
             false => context.shared.gate.check(),
         };
         admission.map_err(|fault| self.halted(fault.into()))
@@ -104,7 +104,7 @@ impl Checkpoints {
     pub(super) fn enter(&mut self) -> Result<(), Fault> {
         self.failure.enter(self.is_busy, &self.context)?;
         if self.is_done {
-            let fault = misused("goes on with a span that it has ended");
+            let fault = misused("continued a span that it had ended");
             return Err(self.halted(fault.into()));
         }
         self.is_busy = true;
@@ -135,7 +135,7 @@ impl Checkpoints {
         if let Some(bound) = upto {
             let is_beyond = !self.rest.end.is_empty() && bound > self.rest.end;
             if bound <= self.rest.start || is_beyond {
-                return Err(misused("says that it is where the span is not"));
+                return Err(misused("reported progress outside its span"));
             }
             self.rest.start = bound;
         }

@@ -27,7 +27,10 @@ pub(super) async fn run(
         if relation.settles {
             return Err(Halt::Failed(Fault::new(
                 ErrorCode::Internal,
-                format!("the restore on member {name} has nothing to settle"),
+                format!(
+                    "the restore plan of member {name} has a settling span, which only backups \
+                     can have"
+                ),
             )));
         }
         batches.relation(&relation.relation).await?;

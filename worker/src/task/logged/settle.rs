@@ -20,7 +20,7 @@ pub(super) async fn run(
     let relation = relation_of(span)?;
     let backup = backup_of(context, spec, span.member).await?;
     let store = context.collection_for(span.member).await?;
-    let doing = format!("settling {} of member {member}", relation.name);
+    let doing = format!("finishing {} of member {member}", relation.name);
     let notes = &backup.notes;
     let mut layer_writer =
         SpanWriter::new(context, store, spec, span, KeyRange::all(), &doing, notes);

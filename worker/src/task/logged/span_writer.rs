@@ -87,9 +87,7 @@ impl SpanWriter {
         let mut progress = self.objects.pending(std::mem::take);
         let last = progress.objects.last().map(ObjectRef::kind);
         if last != Some(ObjectKind::Catalog) {
-            return Err(misused(
-                "has settled a database without a catalog at the end",
-            ));
+            return Err(misused("finished a database without a final catalog"));
         }
         // The catalog has the definitions. The ledger should store only row counts and missing
         // objects.
@@ -125,7 +123,7 @@ impl SpanWriter {
 
     fn all_ended(&self) -> Result<(), Fault> {
         match self.objects.are_open() || self.rows.is_some() {
-            true => Err(misused("has not ended an object of what it says is done")),
+            true => Err(misused("reported progress without ending its object")),
             false => Ok(()),
         }
     }
@@ -186,7 +184,7 @@ impl SpanWriter {
         if self.settles {
             return match upto {
                 None => Ok(()),
-                Some(_) => Err(misused("settles a database in more than one step")),
+                Some(_) => Err(misused("finished a database in more than one step")),
             };
         }
         let progress = self.objects.pending(std::mem::take);

@@ -41,10 +41,10 @@ pub(super) async fn look(
         }
         let name = layout.display_name();
         let what = format!(
-            "the rows of {} are missing: its extension is",
+            "the rows of {} are missing, because its extension is missing",
             name.escape_debug()
         );
-        let mend = "restore the database anew when the extension can be made";
+        let mend = "restore the database again once the extension can be created";
         reporter.problem(&what, Some(mend))?;
         let mark = new.marks().once(&format!("{ABSENT}{}", layout.oid));
         run(&session, "cannot mark a table as missing", &mark).await?;
@@ -59,7 +59,7 @@ pub(super) async fn absent(marks: &Marks, session: &Session) -> Result<BTreeSet<
         let number = mark.strip_prefix(ABSENT).and_then(|it| it.parse().ok());
         number
             .map(Oid)
-            .ok_or_else(|| broken("the marks are damaged"))
+            .ok_or_else(|| broken("the restore's progress records are damaged"))
     });
     numbers.collect()
 }

@@ -110,7 +110,7 @@ async fn make_globals(
     statements: Vec<GlobalStatement>,
     notes: &Notes,
 ) -> Result<(), Fault> {
-    let context = "cannot make roles";
+    let context = "cannot create roles";
     let (spaces, roles): (Vec<_>, Vec<_>) = statements
         .into_iter()
         .partition(|statement| statement.name.starts_with("tablespace "));
@@ -132,7 +132,7 @@ async fn make_globals(
             // continue unless the session is lost.
             run(session, context, "SELECT 1").await?;
             notes.add(format!(
-                "a tablespace is not made, and the default one is used: {fault}"
+                "cannot create a tablespace, so the default one is used: {fault}"
             ));
             failed.insert(statement.name, ());
         }

@@ -35,7 +35,7 @@ pub(super) fn choose(
                     name.as_str().escape_debug()
                 ),
             )
-            .hint("see what it has with `holdfast backups show`")
+            .hint("list its contents with `holdfast backups show`")
         })
     };
     let exclude = restore.job_options.exclude.read()?;
@@ -117,7 +117,7 @@ fn choose_tables<'a>(
                 ),
             )
             .hint(
-                "name tables as database.schema.table, or database.schema.* for all of a schema",
+                "name tables as database.schema.table, or database.schema.* for a whole schema",
             ));
         }
         let is_excluded = |entry: &&RelationEntry| {
@@ -232,11 +232,11 @@ fn place_table(
         return Err(Fault::new(
             ErrorCode::Unsupported,
             format!(
-                "table {} cannot get another name in a database that is made for it",
+                "table {} cannot be renamed when it is restored into a new database",
                 name.to_string().escape_debug()
             ),
         )
-        .hint("restore it into a database that exists, or under its own name"));
+        .hint("restore it into an existing database, or under its own name"));
     }
     Ok((database.clone(), staged))
 }
@@ -281,9 +281,10 @@ fn renamed(
         Some(_) | None => None,
     };
     let table = table.ok_or_else(|| {
-        let message = format!("{old} cannot become {new}");
+        let message = format!("{old} cannot be renamed to {new}");
         Fault::new(ErrorCode::InvalidArgument, message).hint(
-            "give all tables of a schema another schema, or all of a database another database",
+            "move all tables of a schema to another schema, or all tables of a database to \
+             another database",
         )
     })?;
     Ok(Some(TableName {

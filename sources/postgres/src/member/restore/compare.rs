@@ -172,12 +172,12 @@ async fn compare_one(
     Err(Fault::new(
         ErrorCode::Corrupted,
         format!(
-            "table {}: {} rows were loaded, and the target does not hold them as they were",
+            "table {}: {} rows were loaded, but the target's rows differ from them",
             layout.display_name().escape_debug(),
             loaded.rows.0
         ),
     )
-    .hint("something else wrote to the target: cancel this restore, and begin it again"))
+    .hint("something else wrote to the target: cancel this restore and start it again"))
 }
 
 /// Whether the table's checksum is cheap to compute and must equal that of the loaded rows.
@@ -228,7 +228,7 @@ pub(super) fn compare(
     Err(Fault::new(
         ErrorCode::Corrupted,
         format!(
-            "table {}: {} rows were loaded, and they are not those that were backed up",
+            "table {}: {} rows were loaded, but they differ from the rows that were backed up",
             relation.layout.display_name().escape_debug(),
             loaded.rows.0
         ),

@@ -74,7 +74,7 @@ impl Restorer {
         let missing_roles = limit_rights(&mut made, options.grants, exists);
         if !missing_roles.is_empty() {
             let roles = listed(&missing_roles);
-            let how = format!("those of roles that do not exist are left out: {roles}");
+            let how = format!("left out for roles that do not exist: {roles}");
             differences.push(Finding::changed("rights", how));
         }
         if options.skip_missing_roles {
@@ -122,7 +122,7 @@ fn skip_foreign_keys(archive: &mut Archive, chosen: &BTreeSet<Oid>) -> Vec<Findi
     let reported = skipped
         .iter()
         .filter(|entry| entry.needs.iter().any(|id| tables.contains(id)));
-    let how = "left out: it points to a table that is not restored";
+    let how = "left out: it references a table that is not restored";
     let found = reported.map(|entry| Finding::changed(entry.display_name(), how));
     let found = found.collect();
     let ids = skipped.iter().map(|entry| entry.id).collect();
@@ -138,7 +138,7 @@ fn free_sequences(archive: &mut Archive, chosen: &BTreeSet<Oid>) -> Vec<Finding>
     for entry in &archive.entries {
         if let Some(owner) = owners.get(&entry.id) {
             let how = format!(
-                "it belongs to no column: {} is not restored",
+                "it is not owned by any column, because {} is not restored",
                 owner.display_name()
             );
             found.push(Finding::changed(entry.display_name(), how));

@@ -8,7 +8,7 @@ use crate::restore::{HIDDEN, REPLACED};
 use crate::session::Session;
 use crate::text_row::{ask, run};
 
-const CONTEXT: &str = "cannot throw a restore away";
+const CONTEXT: &str = "cannot discard a restore";
 
 impl Restorer {
     /// See [`holdfast_source::LoggedSource::discard_restore`].

@@ -42,7 +42,7 @@ impl RestorePlan<'_> {
             return Ok(());
         }
         if unnamed > 0 {
-            list.push(format!("and {unnamed} more, which a dry run names"));
+            list.push(format!("and {unnamed} more, which a dry run lists"));
         }
         let fault = Fault::new(
             ErrorCode::FailedPrecondition,
@@ -105,7 +105,7 @@ impl RestorePlan<'_> {
         for (database, count) in restored {
             if let Some(unnamed @ 1..) = count.checked_sub(FINE_NAMED) {
                 let mut others = Finding::restored("others");
-                others.what = format!("{unnamed} more objects are restored as they were");
+                others.what = format!("{unnamed} more objects are restored unchanged");
                 findings.push(check_finding(database.as_deref(), others));
             }
         }
@@ -127,14 +127,14 @@ impl RestorePlan<'_> {
         });
         match (self.databases.len(), tables.sum::<usize>()) {
             (0, _) if !self.globals.is_empty() => {
-                "only roles, memberships and tablespaces would be made".to_owned()
+                "only roles, memberships and tablespaces would be created".to_owned()
             }
             (0, _) => "nothing would be restored".to_owned(),
-            (1, 0) => format!("1 database would be made, {rows}"),
-            (databases, 0) => format!("{databases} databases would be made, {rows}"),
-            (_, 1) => format!("1 table would be restored into a database that exists, {rows}"),
+            (1, 0) => format!("1 database would be created, {rows}"),
+            (databases, 0) => format!("{databases} databases would be created, {rows}"),
+            (_, 1) => format!("1 table would be restored into an existing database, {rows}"),
             (_, tables) => {
-                format!("{tables} tables would be restored into databases that exist, {rows}")
+                format!("{tables} tables would be restored into existing databases, {rows}")
             }
         }
     }

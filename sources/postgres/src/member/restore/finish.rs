@@ -275,8 +275,9 @@ impl Restorer {
         let mut sums = Sums::new();
         for (part, note) in marks.part_notes(session).await? {
             let oid = part.split('/').next().and_then(|oid| oid.parse().ok());
-            let oid =
-                oid.ok_or_else(|| super::selection::broken("the notes of parts are damaged"))?;
+            let oid = oid.ok_or_else(|| {
+                super::selection::broken("the records of the loaded parts are damaged")
+            })?;
             let sum: RowSum = from_json(note.as_bytes())?;
             sums.entry(Oid(oid)).or_default().merge(&sum);
         }

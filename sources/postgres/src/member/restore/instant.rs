@@ -26,7 +26,7 @@ impl InstantPosition {
         layers: &[LayerCatalog],
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
-        let newest = layers.last().ok_or_else(|| broken("it has no layer"))?;
+        let newest = layers.last().ok_or_else(|| broken("it has no layers"))?;
         let (Some(as_of), catalog) = (as_of, &newest.catalog) else {
             return Ok(Self::End);
         };
@@ -42,7 +42,7 @@ impl InstantPosition {
             return Ok(Self::Outside(match is_new {
                 true => "new in the layer".to_owned(),
                 false => format!(
-                    "the layer has only its end, and no history, from {} to {}",
+                    "the layer from {} to {} has no history, so only its end can be restored",
                     catalog.start, catalog.end
                 ),
             }));
@@ -57,7 +57,7 @@ impl InstantPosition {
         };
         if upto < catalog.start || upto > catalog.end {
             return Ok(Self::Outside(format!(
-                "the layer has its history from {} to {}",
+                "the layer's history covers {} to {}",
                 catalog.start, catalog.end
             )));
         }
@@ -74,7 +74,7 @@ impl InstantPosition {
 pub(super) fn before(layers: &[LayerCatalog]) -> Result<&LayerCatalog, Fault> {
     match layers {
         [.., before, _] => Ok(before),
-        _ => Err(broken("a layer with history continues none")),
+        _ => Err(broken("a layer with history has no parent")),
     }
 }
 
@@ -118,7 +118,7 @@ async fn first_after(
             return Ok(Some(Lsn(u64::from_be_bytes(lsn))));
         }
     }
-    Err(broken("its commit times contradict themselves"))
+    Err(broken("its commit times are inconsistent"))
 }
 
 #[cfg(test)]

@@ -142,7 +142,7 @@ fn chunk(row: &Tuple) -> Result<LargeObjectChunk, Fault> {
     let malformed = || {
         Fault::new(
             ErrorCode::Corrupted,
-            "a piece of a large object is malformed",
+            "a chunk of a large object is malformed",
         )
     };
     let mut fields = row.fields();

@@ -64,7 +64,7 @@ fn read_bound(bytes: &[u8]) -> Result<(u8, u32), Fault> {
         Some(([kind @ 0..=1], number)) if rest.is_empty() => Ok((kind, u32::from_be_bytes(number))),
         _ => Err(Fault::new(
             ErrorCode::InvalidArgument,
-            "the bounds are not those of a restore",
+            "the span's bounds are invalid for a restore",
         )),
     }
 }
@@ -165,7 +165,7 @@ impl Restorer {
                 Err(match destination.put_checks_off(&load).await? {
                     true => Fault::new(
                         ErrorCode::Unavailable,
-                        format!("tried again without checks: {}", fault.message),
+                        format!("retrying without check constraints: {}", fault.message),
                     ),
                     false => fault,
                 })
@@ -242,7 +242,7 @@ fn find<'a>(
             Fault::new(
                 ErrorCode::NotFound,
                 format!(
-                    "relation {} is no part of the restore",
+                    "relation {} is not part of the restore",
                     relation.name.to_string().escape_debug()
                 ),
             )

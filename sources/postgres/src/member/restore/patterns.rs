@@ -59,7 +59,7 @@ pub(super) fn findings(
     definitions: &DatabaseSchema,
 ) -> Result<Vec<Finding>, Fault> {
     let found = left_out(restore, database, definitions)?.into_iter();
-    let what = "left out: only tables and what they need are restored";
+    let what = "left out: only tables and their dependencies are restored";
     let found = found.map(|entry| Finding::remark(entry.display_name(), what));
     Ok(found.collect())
 }
@@ -84,5 +84,5 @@ pub(super) fn note(
     });
     let parts = parts.collect::<Vec<_>>().join(", ");
     Ok((!parts.is_empty())
-        .then(|| format!("only tables and what they need are restored; left out: {parts}")))
+        .then(|| format!("only tables and their dependencies are restored; left out: {parts}")))
 }

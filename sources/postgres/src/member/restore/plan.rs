@@ -174,8 +174,8 @@ impl Restorer {
         if let TargetDatabase::New(Some(chosen)) = &selected.into {
             let others = definitions.subset.entries.iter();
             let others = others.filter(|it| it.label == "TABLE" && !chosen.contains(&it.oid));
-            let why = "a table that is restored needs it";
-            let help = "restore that table too, or skip foreign keys to it with skip_missing_foreign_keys, or let sequences of it come without it with skip_missing_sequence_owners";
+            let why = "a restored table depends on it";
+            let help = "restore that table too, skip foreign keys to it with skip_missing_foreign_keys, or restore its sequences without it with skip_missing_sequence_owners";
             let others = others.map(|entry| Finding::blocks(entry.display_name(), why, help));
             overrule(&mut findings, others);
         }
@@ -208,7 +208,7 @@ fn twins(selected: &SelectedDatabase, taken: &mut BTreeSet<[String; 3]>) -> Vec<
         }
     };
     let twins = places.into_iter().filter_map(|(place, object)| {
-        let why = "something else of the backup would get that name too";
+        let why = "another object in the backup would get the same name";
         let help = "restore them one after the other, under different names";
         (!taken.insert(place)).then(|| Finding::blocks(object, why, help))
     });
@@ -233,8 +233,8 @@ fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Ve
             lone.extend(others.into_iter().map(|other| (other.id, other)));
         }
     }
-    let why = "it is the parent, or a partition, of a table that is restored";
-    let help = "name the partitioned table, and its partitions too if the backup is of a version that did not keep which they are";
+    let why = "it is the parent or a partition of a restored table";
+    let help = "name the partitioned table; also name its partitions if an older version took the backup and did not record them";
     let lone = lone.values();
     lone.map(|entry| Finding::blocks(entry.display_name(), why, help))
         .collect()
@@ -265,10 +265,10 @@ async fn of_large_objects(
         _ if owners.is_empty() => Finding::restored(object),
         true => Finding::changed(
             object,
-            format!("those of roles that do not exist belong to the role that restores: {owners}"),
+            format!("those whose owners do not exist will belong to the restoring role: {owners}"),
         ),
         false => {
-            let why = format!("owners of some do not exist: {owners}");
+            let why = format!("some of their owners do not exist: {owners}");
             Finding::blocks(object, why, MISSING_ROLE)
         }
     }))

@@ -21,7 +21,7 @@ use crate::schema::{Archive, Entry, EntryId, Kind, Plan, PlanOptions, Step, mend
 use crate::session::Session;
 use crate::text_row::ask;
 
-const CONTEXT: &str = "cannot look at what is around the restored tables";
+const CONTEXT: &str = "cannot inspect the objects related to the restored tables";
 
 /// The maximum number of missing foreign keys that are listed with their statements. The rest are
 /// only counted.
@@ -133,9 +133,9 @@ impl RelatedObjects {
         for schema in self.schemas.keys() {
             let schema = schema.escape_debug();
             notes.add(match are_as_they_were {
-                true => format!("schema {schema} was missing: it is made again, with its rights"),
+                true => format!("schema {schema} was missing: it is recreated with its privileges"),
                 false => format!(
-                    "schema {schema} was missing: it is made again, without the owner and rights that it had"
+                    "schema {schema} was missing: it is recreated without its original owner and privileges"
                 ),
             });
         }
@@ -156,12 +156,12 @@ impl RelatedObjects {
             }
         }
         for (object, mend) in keys.iter().take(KEYS).chain(others.iter().take(NAMED)) {
-            notes.add(format!("{object} is missing too; to make it again: {mend}"));
+            notes.add(format!("{object} is also missing; to recreate it: {mend}"));
         }
         let more = keys.len().saturating_sub(KEYS) + others.len().saturating_sub(NAMED);
         if more > 0 {
             notes.add(format!(
-                "{more} more objects are missing, which SHOW BACKUP SCHEMAS shows"
+                "{more} more objects are missing; SHOW BACKUP SCHEMAS lists them"
             ));
         }
         for renamed in &self.renamed {
@@ -282,11 +282,12 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
     let columns = ask(session, CONTEXT, &sql).await?.into_iter();
     let columns: Vec<(String, bool)> = columns.map(|row| (row.text(0), row.flag(1))).collect();
     let copy = copy_statement(&old, &new, &columns);
-    let copy = copy.map(|sql| format!("to write its rows over those of {old}: {sql}"));
+    let copy = copy.map(|sql| format!("to overwrite the rows of {old} with its rows: {sql}"));
     let swap = (table.schema == table.to_schema).then(|| {
         format!(
-            "to put it in the place of {old}, which foreign keys and views of others then still use: \
-             BEGIN; ALTER TABLE {old} RENAME TO {aside}; ALTER TABLE {new} RENAME TO {name}; COMMIT;"
+            "to swap it in for {old} (foreign keys and views of other tables will still use the \
+             old table): BEGIN; ALTER TABLE {old} RENAME TO {aside}; ALTER TABLE {new} RENAME TO \
+             {name}; COMMIT;"
         )
     });
     Ok(copy.into_iter().chain(swap).collect())

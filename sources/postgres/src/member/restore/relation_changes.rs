@@ -195,7 +195,7 @@ pub(super) fn unchanged(
     for range in rows {
         let row = bytes.get(range.clone()).ok_or_else(outside)?;
         if !tuple::check(row, columns)? {
-            return Err(contradiction("a row of the base lacks values"));
+            return Err(contradiction("a row of the base copy is missing values"));
         }
         forms.add_checked(sum, row, &mut key)?;
         kept.keep(range.clone());
@@ -362,7 +362,7 @@ fn as_of(
                 Some(Op::Put { row: before, .. }) => *row = row.filled_from(&before)?,
                 None if has_base => *origin = Some(key),
                 Some(Op::Delete) | None => {
-                    return Err(contradiction("a changed row was not there before"));
+                    return Err(contradiction("a changed row has no earlier version"));
                 }
             }
         }
@@ -435,7 +435,7 @@ impl ChangedParts {
             // An incomplete row is loaded with the base row that has its missing values.
             if let Op::Put { row, origin: None } = entry.op {
                 if !row.is_whole() {
-                    return Err(contradiction("a changed row lacks values"));
+                    return Err(contradiction("a changed row is missing values"));
                 }
                 forms.add_checked(sum, row.bytes(), &mut key)?;
                 bytes.extend_from_slice(row.bytes());
@@ -453,6 +453,6 @@ impl ChangedParts {
 fn contradiction(why: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
-        format!("the layers of a relation contradict each other: {why}"),
+        format!("the layers of a relation are inconsistent: {why}"),
     )
 }

@@ -61,7 +61,7 @@ pub(super) struct SelectedDatabase {
 
 impl SelectedDatabase {
     pub(super) fn newest(&self) -> Result<&LayerCatalog, Fault> {
-        self.layers.last().ok_or_else(|| broken("it has no layer"))
+        self.layers.last().ok_or_else(|| broken("it has no layers"))
     }
 
     /// Returns the database's name at the source.
@@ -151,7 +151,7 @@ impl SelectedDatabase {
         };
         let lineage = Lineage::of(&self.layers, &entry.layout, truncated)?;
         if lineage.base == Base::Before {
-            return Err(broken("its oldest layer continues another one"));
+            return Err(broken("its oldest layer depends on an earlier one"));
         }
         Ok(SelectedRelation {
             layout: entry.layout.clone(),
@@ -245,7 +245,7 @@ fn again(others: &[SelectedDatabase], database: Oid) -> Result<Vec<LayerCatalog>
             .is_some_and(|layer| layer.catalog.database == database)
     };
     let selected = others.iter().find(is_match);
-    let selected = selected.ok_or_else(|| broken("it has no layer"))?;
+    let selected = selected.ok_or_else(|| broken("it has no layers"))?;
     Ok(selected
         .layers
         .iter()

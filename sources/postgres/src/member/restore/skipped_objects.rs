@@ -76,7 +76,7 @@ impl SkippedObjects {
             }
             let gone = &without.entries;
             if !excluded.contains(&entry.id) && is_missed(&by_id, gone, chosen.as_ref(), entry) {
-                let why = "it needs something that is excluded, or not in the backup";
+                let why = "it depends on an object that is excluded or not in the backup";
                 let missing = (entry.display_name(), why.to_owned());
                 without.missing.push(missing);
             }
@@ -204,7 +204,7 @@ pub(super) fn note_unused(restore: &LoggedRestore, databases: &[SelectedDatabase
     for text in patterns.filter(|text| !is_used(text)) {
         let text = text.escape_debug();
         (restore.notes).add(format!(
-            "{text} excludes nothing: the backup has nothing of that name"
+            "{text} excludes nothing: the backup has no object of that name"
         ));
     }
 }

@@ -308,7 +308,7 @@ impl GroupLoader<'_> {
             loaded.read += base.map_or(0, |base| base.bytes.len() as u64);
             loaded.sum.merge(&sum);
             let note = String::from_utf8(to_json(&sum)?.into());
-            let note = note.map_err(|_| broken("a sum is no text"))?;
+            let note = note.map_err(|_| broken("a checksum is not valid text"))?;
             notes.push((format!("{}/together", relation.layout.oid), note));
             rows.push(TableRows { target, blocks });
         }

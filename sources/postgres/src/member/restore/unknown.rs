@@ -27,7 +27,7 @@ const NEW: &str = "new in the layer";
 const ALTERED: &str = "altered in the layer";
 const DROPPED: &str = "dropped in the layer";
 const DETACHED: &str = "a partition until it was detached or dropped in the layer";
-const MISSING: &str = "missing in the layer before";
+const MISSING: &str = "missing from the previous layer";
 
 /// The objects whose state at the restore point is unknown.
 #[derive(Debug, Default)]
@@ -80,13 +80,15 @@ impl UnknownObjects {
         Err(Fault::new(
             ErrorCode::NotCovered,
             format!(
-                "the backup cannot be restored as of {}: it does not tell what these were then: {}",
+                "the backup cannot be restored as of {}: it does not record the state of these \
+                 objects at that time: {}",
                 AsOf::from(as_of),
                 named.join(", ")
             ),
         )
         .hint(format!(
-            "restore the end of a layer ({}), or databases or single tables without these",
+            "restore the end of a layer ({}), or choose databases or tables that do not include \
+             these objects",
             ends.join(" or ")
         )))
     }
@@ -164,7 +166,7 @@ impl UnknownObjects {
             }
         }
         if let Some(seen) = as_of.and_then(|as_of| seen_after(as_of, &before.catalog)) {
-            let why = format!("the end of the layer before was seen at {seen} only");
+            let why = format!("the previous layer's final snapshot was not taken until {seen}");
             self.add(name, "definitions", &why);
             return Ok(());
         }
@@ -218,7 +220,12 @@ impl UnknownObjects {
 /// dropped in that layer. There are usually none, so only a dry run shows it.
 pub(super) fn passed(selected: &SelectedDatabase) -> Option<Finding> {
     let is_inside = selected.upto.is_some() && selected.chosen().is_none();
-    is_inside.then(|| Finding::remark("what was made and dropped in one layer", "no backup has it"))
+    is_inside.then(|| {
+        Finding::remark(
+            "objects created and dropped within one layer",
+            "no backup contains them",
+        )
+    })
 }
 
 /// Lists the roles, memberships and tablespaces that differ between two states.

@@ -118,7 +118,7 @@ impl ChangeCollector {
     ) -> Result<(), Fault> {
         wait_until_flushed(session, upto).await?;
         let bytes = upto.since(self.upto);
-        self.steps.begin("reading the log", 0, bytes);
+        self.steps.begin("reading the WAL", 0, bytes);
         let step = CHUNK.max(upto.since(self.upto) / MAX_WINDOW_READS);
         while self.upto < upto {
             let window = self.upto..self.upto.plus(step).min(upto);
@@ -220,7 +220,7 @@ pub(super) async fn end(
 }
 
 fn lost() -> Fault {
-    Fault::new(ErrorCode::Internal, "a fold is gone after an error")
+    Fault::new(ErrorCode::Internal, "a fold is unusable after an error")
 }
 
 impl Times {
@@ -326,7 +326,7 @@ impl SettleContext<'_> {
         for (oid, fault) in failed {
             let name = now.get(&oid).map(|layout| layout.display_name());
             self.backup.notes.add(format!(
-                "database {}: {} is copied whole, because changed rows are not found by its key: {}",
+                "database {}: {} is copied whole, because its changed rows cannot be looked up by key: {}",
                 self.plan.name,
                 name.unwrap_or_default(),
                 fault.message

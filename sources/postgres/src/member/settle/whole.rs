@@ -171,7 +171,7 @@ impl CopyPool<'_> {
         let mut copy_stream = copy_stream.ok_or_else(|| {
             Fault::new(
                 ErrorCode::Internal,
-                "more parts are read than there are streams",
+                "more parts are being read than there are streams",
             )
         })?;
         let session = match copy_stream.session.take() {
@@ -220,11 +220,11 @@ impl CopyPool<'_> {
             return Err(Fault::new(
                 ErrorCode::HistoryGone,
                 format!(
-                    "{} was truncated, rewritten, renamed or dropped after the snapshot that it was to be read under",
+                    "{} was truncated, rewritten, renamed or dropped after its snapshot was taken",
                     layout.display_name()
                 ),
             )
-            .hint("the finish is repeated under a newer snapshot"));
+            .hint("the final step is retried with a newer snapshot"));
         };
         let columns = layout.columns.len();
         let mut copied = CopiedPart::default();

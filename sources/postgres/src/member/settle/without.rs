@@ -55,7 +55,7 @@ pub(super) async fn leave_out(
     // A dropped database is only a problem if it was requested by name.
     if is_there || backup.target != Target::Source {
         let earlier = format!(
-            "bring it back from an earlier backup with `holdfast restore --database {name} --as-of TIME`"
+            "recover it from an earlier backup with `holdfast restore --database {name} --as-of TIME`"
         );
         let mend = fault.hint.as_deref().unwrap_or(&earlier);
         backup.notes.problem(what, Some(mend))?;

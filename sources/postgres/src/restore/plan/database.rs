@@ -53,7 +53,7 @@ impl RestoredDatabase<'_> {
     /// Returns a blocking finding if the server is older than the backup's.
     pub(super) fn of_version(&self) -> Option<Finding> {
         let (now, was) = (self.target.major, self.facts.server_major);
-        let why = format!("the server is PostgreSQL {now}, the backup is of {was}");
+        let why = format!("the server is PostgreSQL {now}, but the backup is from {was}");
         let help = "restore into the same or a newer major version";
         (now < was).then(|| Finding::blocks(self.object(), why, help))
     }
@@ -65,7 +65,7 @@ impl RestoredDatabase<'_> {
             blocking.push(Finding::blocks(object.as_str(), why, help));
         };
         if self.name.is_empty() || self.name.len() > LONGEST_NAME {
-            let why = format!("its name has not 1 to {LONGEST_NAME} bytes");
+            let why = format!("its name must have 1 to {LONGEST_NAME} bytes");
             block(why, "choose another name");
         }
         // A role that may not create databases restores into an existing one, which already has a
@@ -86,7 +86,7 @@ impl RestoredDatabase<'_> {
         let mut differences: Vec<String> = place.into_iter().collect();
         if lacks_owner {
             differences.push(format!(
-                "its owner {owner} does not exist: it belongs to the role that restores"
+                "its owner {owner} does not exist: the restoring role will own it"
             ));
         }
         differences.extend(self.target.without_tablespace(&self.facts.tablespace));
@@ -136,7 +136,9 @@ impl RestoredDatabase<'_> {
             let is_dependent = missing.contains(&entry.id) && !refused.contains(&entry.id);
             Some(match found.level {
                 Level::Blocks => found,
-                _ if is_dependent => Finding::refused(found.object, "it needs what is missing"),
+                _ if is_dependent => {
+                    Finding::refused(found.object, "it depends on a missing object")
+                }
                 _ => found,
             })
         });

@@ -10,12 +10,12 @@ use crate::text_row::run;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
-const CONTEXT: &str = "cannot make roles";
+const CONTEXT: &str = "cannot create roles";
 
-const THERE: &str = "there is one of that name, which stays as it is";
+const THERE: &str = "it already exists, and is left unchanged";
 
 /// The hint for a role that cannot be created.
-const MAKE_FIRST: &str = "make the role first, or restore as a superuser, or restore databases by name: roles come with a whole source only";
+const MAKE_FIRST: &str = "create the role first, restore as a superuser, or restore databases by name: roles are restored only with a whole source";
 
 /// Plans the statements that create the roles, memberships and tablespaces that a server lacks.
 /// Roles and memberships are tried in a transaction that is rolled back. This reveals what the
@@ -78,7 +78,7 @@ pub(crate) async fn plan_globals(
             _ if is_new || known.contains(&role.name) => Finding::remark(object, THERE),
             Some(why) => Finding::blocks(object, why, MAKE_FIRST),
             None if is_without_password => {
-                let how = "without a password: whoever backed up could not read it";
+                let how = "without a password: the backup role could not read it";
                 Finding::changed(object, how)
             }
             None => Finding::restored(object),
@@ -93,7 +93,7 @@ pub(crate) async fn plan_globals(
             false => Finding::remark(
                 object,
                 format!(
-                    "made if its directory {} can be had; otherwise the default one is used in its place",
+                    "created if its directory {} is usable; otherwise the default tablespace is used",
                     tablespace.location.escape_debug()
                 ),
             ),

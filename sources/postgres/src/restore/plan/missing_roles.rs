@@ -21,7 +21,7 @@ pub fn spare_missing_roles(
             && is_reported
         {
             let how = format!(
-                "its owner {} does not exist: it belongs to the role that restores",
+                "its owner {} does not exist: the restoring role will own it",
                 owner.escape_debug()
             );
             found.push(Finding::changed(entry.display_name(), how));
@@ -33,11 +33,11 @@ pub fn spare_missing_roles(
         let how = match cut.definition {
             Some(definition) => {
                 entry.definition = definition;
-                format!("it is not for roles that do not exist: {roles}")
+                format!("restored without the roles that do not exist: {roles}")
             }
             None => {
                 gone.insert(entry.id);
-                format!("left out: it is only for roles that do not exist: {roles}")
+                format!("left out: it applies only to roles that do not exist: {roles}")
             }
         };
         found.push(Finding::changed(entry.display_name(), how));

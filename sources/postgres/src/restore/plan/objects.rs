@@ -9,7 +9,7 @@ use crate::schema::{Entry, Kind, is_kept, mend};
 const AS_SUPERUSER: &str = "restore as a superuser";
 
 /// The hint for an owner that the restoring role cannot become.
-const BE_MEMBER: &str = "grant it that role (make the role first if it comes with the restore), or restore without owners (owners = false)";
+const BE_MEMBER: &str = "grant that role to the restoring role (create it first if it is part of the restore), or restore without owners (owners = false)";
 
 /// Returns the finding for an entry, or `None` if it is not a separate object or was not requested.
 /// With `is_vital`, a failure blocks the restore.
@@ -41,7 +41,7 @@ pub(super) fn finding(
 /// Returns the reason that the server may reject an object, and the remedy.
 pub(super) fn doubt(entry: &Entry, target: &TargetFacts) -> Option<(String, &'static str)> {
     let by_role = |what: &str| {
-        let why = format!("only a superuser may make {what}");
+        let why = format!("only a superuser may create {what}");
         (!target.is_superuser).then_some((why, AS_SUPERUSER))
     };
     if entry.kind() == Kind::Extension {
@@ -67,7 +67,7 @@ pub(super) fn doubt(entry: &Entry, target: &TargetFacts) -> Option<(String, &'st
             "OPERATOR FAMILY" | "ACCESS METHOD" | "TEXT SEARCH TEMPLATE" | "TEXT SEARCH PARSER",
         ) => "it",
         (Kind::Function, _) if entry.definition.contains("LANGUAGE \"c\"") => {
-            "a function of the server's own code"
+            "a C-language function"
         }
         (Kind::Type, "TYPE") if entry.definition.contains("INPUT = ") => "a base type",
         _ => return None,
@@ -93,9 +93,11 @@ fn refusal(
             Finding::refused(object, reason).help(mend(entry, database.options))
         }
         (None, true) if !may_succeed => Finding::blocks(object, why, help),
-        (None, true) => Finding::changed(object, format!("{why}; it is tried")),
+        (None, true) => Finding::changed(object, format!("{why}; the restore will try anyway")),
         (None, false) => {
-            let how = format!("{why}; it is tried, and left out if the server refuses");
+            let how = format!(
+                "{why}; the restore will try anyway, and leave it out if the server refuses"
+            );
             Finding::changed(object, how)
         }
     })
@@ -123,7 +125,7 @@ fn roles(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Finding> {
             return blocks(format!("its owner {shown} does not exist"), MISSING_ROLE);
         }
         if !target.is_superuser && !target.member_of.contains(owner) {
-            let why = format!("the role that restores is no member of its owner {shown}");
+            let why = format!("the restoring role is not a member of its owner {shown}");
             return blocks(why, BE_MEMBER);
         }
     }
@@ -266,7 +268,7 @@ fn access_method(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Findi
         Finding::blocks(
             entry.display_name(),
             format!("the server has no access method {}", method.escape_debug()),
-            "install the extension that brings it",
+            "install the extension that provides it",
         )
     })
 }

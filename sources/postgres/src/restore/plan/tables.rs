@@ -15,9 +15,9 @@ use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The remark for a dependency that already exists, and so is not created.
-const THERE: &str = "the one that is there is used";
+const THERE: &str = "the existing one is used";
 
-const CONTEXT: &str = "cannot look at the database that the tables go to";
+const CONTEXT: &str = "cannot inspect the target database";
 
 /// The plan for restoring tables into an existing database.
 #[derive(Debug, Clone)]
@@ -169,7 +169,7 @@ impl TableRestore {
         let role = quote(&session.info().user);
         let mut findings = Vec::new();
         if !target.may_create_databases {
-            let why = "the role may not create databases, and the definitions of tables are made ready in one of their own";
+            let why = "the role may not create databases, but the table definitions are prepared in a temporary database";
             let help = format!("ALTER ROLE {role} CREATEDB");
             findings.push(Finding::blocks(object.as_str(), why, help));
         }
@@ -210,7 +210,7 @@ impl TableRestore {
         }
         let object = format!("database {}", self.work_db.database.escape_debug());
         let how = format!(
-            "all {count} tables are locked at once at the end, and the server is sure to have room for {} locks; if that is too little, {}",
+            "all {count} tables are locked at once at the end, but the server guarantees only {} locks; if that is not enough, {}",
             capacity.locks,
             capacity.mend(count)
         );
@@ -230,8 +230,8 @@ impl TableRestore {
             if names.is_some_and(|names| names.contains(&table.to_name)) {
                 findings.push(Finding::blocks(
                     table.new_name(),
-                    "there is a relation or type of that name already",
-                    "restore it under another name or into another schema, or rename the one that is there",
+                    "a relation or type of that name already exists",
+                    "restore it under another name or into another schema, or rename the existing one",
                 ));
             }
         }
@@ -252,7 +252,7 @@ impl TableRestore {
             true => Finding::remark(entry.display_name(), THERE),
             false => Finding::blocks(
                 entry.display_name(),
-                format!("the tables need it, and database {database} does not have it"),
+                format!("the tables need it, but database {database} does not have it"),
                 format!("run CREATE EXTENSION {} there first", quote(&entry.name)),
             ),
         });
@@ -326,13 +326,15 @@ impl<'a> Dependencies<'a> {
             let object = entry.display_name();
             let other = other.display_name();
             if entry.kind() != Kind::ForeignKey {
-                let why = format!("it names {other}, which neither is restored nor exists");
-                let help = "restore that one too, or make it and then this, with its definition, which SHOW BACKUP SCHEMAS shows";
+                let why =
+                    format!("it refers to {other}, which does not exist and is not being restored");
+                let help = "restore that object too, or create it and then create this one with the definition from SHOW BACKUP SCHEMAS";
                 findings.push(Finding::missing(object, why).help(help));
                 left_out.insert(entry.id);
                 continue;
             }
-            let why = format!("it points to {other}, which neither is restored nor exists");
+            let why =
+                format!("it references {other}, which does not exist and is not being restored");
             if self.restore.requested.skip_missing_foreign_keys {
                 findings.push(Finding::changed(object, format!("left out: {why}")));
                 left_out.insert(entry.id);
@@ -376,7 +378,7 @@ impl<'a> Dependencies<'a> {
                 continue;
             }
             if !needed.contains(&entry.id) {
-                findings.push(Finding::remark(object, "nothing that is made needs it"));
+                findings.push(Finding::remark(object, "no restored object needs it"));
                 continue;
             }
             let schema = entry.schema.clone().unwrap_or_default();
@@ -384,26 +386,27 @@ impl<'a> Dependencies<'a> {
             if entry.kind() != Kind::Sequence {
                 findings.push(Finding::blocks(
                     object,
-                    format!("a table needs it, and nothing is restored into schema {shown}"),
-                    "make it there first, or restore a table of that schema too, or the whole database",
+                    format!("a table needs it, but nothing is restored into schema {shown}"),
+                    "create it there first, or also restore a table of that schema, or restore the whole database",
                 ));
             } else if self.restore.requested.skip_missing_sequences {
                 missing_sequences.insert((schema, entry.name.clone()));
-                let how = "left out: it is not restored, and defaults that use it are left out";
+                let how = "left out, along with the defaults that use it";
                 findings.push(Finding::changed(object, how));
             } else if let Some(owner) = self.foreign_owners.get(&entry.id) {
                 let owner = owner.display_name();
                 findings.push(Finding::blocks(
                     object,
-                    format!("a table uses it, and it belongs to {owner}, which is not restored"),
-                    "restore that table too, or let it come without its owner with skip_missing_sequence_owners, \
-                     or leave out defaults that use it with skip_missing_sequences",
+                    format!("a table uses it, but it is owned by {owner}, which is not restored"),
+                    "restore that table too, restore the sequence without its owner with \
+                     skip_missing_sequence_owners, or leave out the defaults that use it with \
+                     skip_missing_sequences",
                 ));
             } else {
                 findings.push(Finding::blocks(
                     object,
-                    format!("a default uses it, and nothing is restored into schema {shown}"),
-                    "make it there first, or leave out defaults that use it with skip_missing_sequences",
+                    format!("a default uses it, but nothing is restored into schema {shown}"),
+                    "create it there first, or leave out the defaults that use it with skip_missing_sequences",
                 ));
             }
         }

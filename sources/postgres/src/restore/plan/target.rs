@@ -5,7 +5,7 @@ use crate::text_row::ask;
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
-const CONTEXT: &str = "cannot read what the server offers";
+const CONTEXT: &str = "cannot read the server's capabilities";
 
 /// The first major version in which membership in a role need not allow `SET ROLE` to it.
 const SET_OPTION_SINCE: u32 = 16;
@@ -147,7 +147,7 @@ impl TargetFacts {
         let why = match self.tablespaces.get(name) {
             _ if is_default => return None,
             Some(true) => return None,
-            Some(false) => "may not be used by the role that restores",
+            Some(false) => "may not be used by the restoring role",
             None => "does not exist",
         };
         let name = name.escape_debug();

@@ -15,7 +15,7 @@ use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 use tokio_postgres::error::SqlState;
 
-const CONTEXT: &str = "cannot try what the server refuses";
+const CONTEXT: &str = "cannot test which objects the server accepts";
 
 /// The reason that the server rejects each tried object, or `None` if it accepts it.
 pub(super) type TrialErrors = BTreeMap<EntryId, Option<String>>;
@@ -136,7 +136,7 @@ pub(super) async fn try_properties(
     let is_stranger = !target.is_superuser && !target.member_of.contains(owner);
     if options.owners && target.roles.contains(owner) && is_stranger {
         let why = format!(
-            "the role that restores is no member of its owner {}",
+            "the restoring role is not a member of its owner {}",
             owner.escape_debug()
         );
         let statement = format!("ALTER DATABASE {name} OWNER TO {}", quote(owner));
