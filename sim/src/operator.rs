@@ -300,7 +300,7 @@ impl Operator {
         if first.job != second.job {
             self.progress.fail(Failure::safety(
                 "J8",
-                "one request key never creates two jobs",
+                "the same request key never makes two jobs",
                 format!("one key created jobs {} and {}", first.job, second.job),
             ));
         }
