@@ -293,10 +293,14 @@ impl Endpoints {
             return fault;
         }
         let fault = fault.context(format!("coordinator {address}"));
-        if fault.code == ErrorCode::Unknown {
-            fault.hint("the request may or may not have taken effect: check before you repeat it")
-        } else {
-            fault
+        match fault.code {
+            ErrorCode::Unknown => fault
+                .hint("the request may or may not have taken effect: check before you repeat it"),
+            ErrorCode::Unavailable if fault.hint.is_none() => fault.hint(
+                "check that the coordinator runs, and that this is its --listen address, not its \
+                 SQL or metrics port",
+            ),
+            _ => fault,
         }
     }
 }
@@ -352,6 +356,17 @@ mod tests {
                 "{code:?}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn a_broken_connection_suggests_checking_the_port() {
+        // No call is made, so nothing connects.
+        let address = "127.0.0.1:1".to_owned();
+        let addresses = std::slice::from_ref(&address);
+        let endpoints = Endpoints::new(Env::system(), addresses, ClientOptions::default());
+        let (endpoints, status) = (endpoints.expect("a client"), Status::unavailable("broken"));
+        let fault = endpoints.explain(Idempotency::Repeatable, &status, &address, true);
+        assert!(fault.hint.is_some_and(|hint| hint.contains("--listen")));
     }
 
     #[test]

@@ -28,6 +28,11 @@ pub(super) fn is_foreign(error: &Error) -> bool {
     )
 }
 
+/// Whether the client only fetched the server's authority, as a first `holdfast login` does.
+pub(super) fn is_first_contact(error: &Error) -> bool {
+    *error == Error::AlertReceived(AlertDescription::AccessDenied)
+}
+
 /// Explains why a handshake with `peer` failed, on either side.
 pub(super) fn explain(error: &Error, peer: &str, options: &TlsOptions) -> Fault {
     use CertificateError::{
@@ -43,9 +48,14 @@ pub(super) fn explain(error: &Error, peer: &str, options: &TlsOptions) -> Fault 
                 "the certificate of {peer} was not issued by {}",
                 trusted(options)
             );
-            Fault::new(ErrorCode::WrongCluster, message).hint(
-                "check the address; all processes of a cluster need the same key file (--key-file)",
-            )
+            let hint = match options.key {
+                Some(_) => "all processes of a cluster need the same key file (--key-file)",
+                None => {
+                    "if the cluster's key or authority has changed, get the new CA file from \
+                         an admin, and give it with --ca-file"
+                }
+            };
+            Fault::new(ErrorCode::WrongCluster, message).hint(format!("check the address; {hint}"))
         }
         Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
             let message = format!(

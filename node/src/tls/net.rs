@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::authority::NODE_HOST;
-use super::errors::{explain, is_foreign, is_not_tls, tls_error};
+use super::errors::{explain, is_first_contact, is_foreign, is_not_tls, tls_error};
 use super::socket::{Condition, GuardedSocket, OpenSocket};
 use super::{Tls, settings};
 
@@ -160,6 +160,7 @@ impl Listener for TlsListener {
             let opening = open(&tls, socket, &identity, protocol);
             let opened = tokio::time::timeout(HANDSHAKE_TIMEOUT, opening).await?;
             if let Some(error) = opened.as_ref().err().and_then(tls_error)
+                && !is_first_contact(error)
                 && let Some(times) = failures.count(tls.0.env.clock.monotonic())
             {
                 let fault = explain(error, &peer, &tls.0.options);

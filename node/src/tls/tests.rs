@@ -10,8 +10,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Tls, TlsOptions};
-use crate::ClusterKey;
+use super::errors::{is_first_contact, tls_error};
+use super::{Tls, TlsOptions, presented_authority};
+use crate::{ClusterKey, authority_of};
 
 const HOUR: i64 = 3_600_000;
 /// Like an HTTP/2 server's first frame, it cannot be taken for TLS.
@@ -67,6 +68,34 @@ async fn the_cluster_key_alone_proves_membership() {
         let fault = identity_of(from, to).await.expect_err("another key");
         assert_eq!(fault.code, ErrorCode::WrongCluster, "{fault}");
     }
+}
+
+#[tokio::test]
+async fn a_client_with_an_outdated_authority_is_told_to_get_the_new_one() {
+    let env = Env::system();
+    let options = TlsOptions {
+        ca_pem: Some(authority_of(&key(1)).expect("an authority").0),
+        ..TlsOptions::default()
+    };
+    let client = Tls::start(&env, options).await.expect("a client");
+    let result = identity_of(&client, &Tls::of_key(&env, &key(2))).await;
+    let hint = result.expect_err("another authority").hint.expect("a hint");
+    assert!(hint.contains("--ca-file"), "{hint}");
+}
+
+#[tokio::test]
+async fn fetching_the_authority_is_not_taken_for_another_cluster() {
+    let env = Env::system();
+    let net = strict(&Tls::of_key(&env, &key(1)));
+    let mut listener = net.listen("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_address();
+    let serving = async {
+        let mut served = listener.accept().await.expect("a connection");
+        served.socket.read_u8().await.expect_err("no handshake")
+    };
+    let (presented, error) = tokio::join!(presented_authority(&env, &address), serving);
+    assert!(presented.expect("an authority").1.is_authority);
+    assert!(tls_error(&error).is_some_and(is_first_contact), "{error}");
 }
 
 #[tokio::test]
