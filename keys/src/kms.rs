@@ -1,6 +1,7 @@
 //! Key management services: one file each.
 
 mod aws;
+mod aws_signature;
 mod azure;
 mod error_tables;
 mod exchange;

@@ -11,6 +11,7 @@ mod fronts;
 mod info;
 mod net;
 mod own;
+mod pem_file;
 mod settings;
 mod socket;
 

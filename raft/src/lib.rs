@@ -57,7 +57,8 @@ pub use machine::{Observer, StateMachine};
 pub use members::Member;
 pub use node::Node;
 pub use service::{RaftServer, RaftService};
-pub use status::{MemberStatus, NodeReport, RaftStatus};
+pub use status::{MemberStatus, RaftStatus};
+pub use wire::NodeReport;
 
 /// A coordinator's node, whose state machine is the ledger.
 pub type RaftNode = Node<holdfast_ledger::Ledger>;

@@ -19,8 +19,8 @@ use crate::machine::{Machine, Observer, SharedMachine, StateMachine};
 use crate::members::Member;
 use crate::service::{RaftServer, RaftService};
 use crate::start;
-use crate::status::{NodeReport, RaftStatus};
-use crate::wire::MemberChange;
+use crate::status::RaftStatus;
+use crate::wire::{MemberChange, NodeReport};
 
 /// One node of the replicated state machine. Clones are cheap and refer to the same node.
 ///

@@ -4,7 +4,6 @@ use futures::future::BoxFuture;
 use holdfast_ledger::{COMMAND_LEVEL, LogPosition};
 use holdfast_types::{ClusterId, Digest, ErrorCode, Fault, NodeId};
 use openraft::{Instant, ServerState};
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use crate::leadership::{Participation, leadership_of};
 use crate::members::Member;
 use crate::peers::CallError;
 use crate::type_config::position_of;
-use crate::wire::{ForwardReply, ForwardRequest};
+use crate::wire::{ForwardReply, ForwardRequest, NodeReport};
 
 /// A node's status, for display, checks and metrics.
 #[derive(Debug, Clone, PartialEq)]
@@ -63,28 +62,6 @@ pub struct MemberStatus {
     pub is_voter: bool,
     /// The last index at which its log is known to match the leader's; on the leader only.
     pub matched: Option<u64>,
-}
-
-/// The status that a node reports to the others.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct NodeReport {
-    /// Its release. Empty for an earlier release, which sends no report.
-    pub version: String,
-    /// As [`RaftStatus::storage_full`].
-    pub storage_full: bool,
-    /// As [`RaftStatus::is_catching_up`].
-    pub is_catching_up: bool,
-    /// The level of commands that it can read; see [`COMMAND_LEVEL`].
-    pub command_level: u32,
-    /// The revision of its cluster key file, and the ids of the keys that it trusts.
-    pub key_file: Option<(u32, Vec<String>)>,
-}
-
-impl NodeReport {
-    /// Returns whether it could lead and accept new work.
-    pub(crate) fn can_lead(&self) -> bool {
-        !self.version.is_empty() && !self.storage_full && !self.is_catching_up
-    }
 }
 
 impl Core {

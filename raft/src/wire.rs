@@ -6,7 +6,6 @@ use holdfast_types::{ClusterId, Digest, ErrorCode, Fault};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::status::NodeReport;
 use crate::type_config::{SnapshotMeta, Vote};
 
 /// The wire version. Payloads are openraft's own types, encoded with postcard.
@@ -76,6 +75,28 @@ pub(crate) enum ForwardReply {
     Done,
     /// The node's status report.
     Report(NodeReport),
+}
+
+/// The status that a node reports to the others.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct NodeReport {
+    /// Its release. Empty for an earlier release, which sends no report.
+    pub version: String,
+    /// As [`crate::RaftStatus::storage_full`].
+    pub storage_full: bool,
+    /// As [`crate::RaftStatus::is_catching_up`].
+    pub is_catching_up: bool,
+    /// The level of commands that it can read; see [`holdfast_ledger::COMMAND_LEVEL`].
+    pub command_level: u32,
+    /// The revision of its cluster key file, and the ids of the keys that it trusts.
+    pub key_file: Option<(u32, Vec<String>)>,
+}
+
+impl NodeReport {
+    /// Returns whether it could lead and accept new work.
+    pub(crate) fn can_lead(&self) -> bool {
+        !self.version.is_empty() && !self.storage_full && !self.is_catching_up
+    }
 }
 
 /// Encodes a payload.

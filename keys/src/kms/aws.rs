@@ -1,13 +1,12 @@
 //! AWS KMS: signed JSON requests.
 
 use async_trait::async_trait;
-use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use holdfast_env::Env;
 use holdfast_types::{AwsRole, ErrorCode, Fault, Secret, aws_domain};
 use http::Method;
-use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider};
-use object_store::client::{HttpRequest, StaticCredentialProvider};
+use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
+use object_store::client::StaticCredentialProvider;
 use serde::Deserialize;
 use serde_json::json;
 use std::fmt;
@@ -15,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
+use super::aws_signature::sign;
 use super::error_tables::{AWS_KMS, ErrorClass};
 use super::exchange::{
     KmsClient, KmsEnvironment, from_base64, refused, request, to_base64, wrapped,
@@ -175,27 +175,6 @@ struct AwsEncryptResponse {
 #[serde(rename_all = "PascalCase")]
 struct AwsDecryptResponse {
     plaintext: Secret,
-}
-
-/// Signs a request with a JSON or form body.
-pub(super) fn sign(
-    request: &mut HttpRequest,
-    credential: &AwsCredential,
-    service: &str,
-    region: &str,
-) -> Result<(), Fault> {
-    let hash = digest(
-        &SHA256,
-        request.body().as_bytes().map_or(&[], |body| body.as_ref()),
-    );
-    AwsAuthorizer::new(credential, service, region)
-        .try_authorize(request, Some(hash.as_ref()))
-        .map_err(|error| {
-            Fault::new(
-                ErrorCode::Internal,
-                format!("a request cannot be signed: {error}"),
-            )
-        })
 }
 
 impl Aws {

@@ -5,7 +5,7 @@ use http::Method;
 use object_store::aws::AwsCredential;
 use std::sync::Arc;
 
-use super::aws::sign;
+use super::aws_signature::sign;
 use super::error_tables::AWS_STS;
 use super::exchange::{KmsClient, form, refused, request};
 use super::parameters::invalid;

@@ -1,16 +1,14 @@
-//! Certificates, private keys and authorities in PEM files.
+//! The certificates, private keys and authorities that a process's options name.
 
-use holdfast_env::{Disk, Env, decode_text};
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_env::{Disk, Env};
+use holdfast_types::{Fault, Timestamp};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use std::io;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
 use super::info::CertificateInfo;
+use super::pem_file::{PemFile, unusable};
 use super::{NODE_USER, TlsOptions};
 
 /// What messages call [`TlsOptions::ca_pem`].
@@ -28,12 +26,6 @@ pub(super) struct CertificateFiles {
     pub(super) server: Option<KeyFiles>,
     /// The certificate that is shown to servers.
     pub(super) client: Option<KeyFiles>,
-}
-
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct PemFile {
-    pub(super) path: String,
-    text: Zeroizing<String>,
 }
 
 /// A certificate with its chain, and its private key.
@@ -119,42 +111,6 @@ impl CertificateFiles {
     }
 }
 
-impl PemFile {
-    pub(super) fn read(disk: &dyn Disk, path: &str) -> Result<Self, Fault> {
-        let bytes = disk.read(path).map_err(|error| {
-            let hint = match error.kind() {
-                io::ErrorKind::PermissionDenied => "give it to the user that runs this process",
-                _ => "`holdfast cert --help` lists the files and shows how to make them",
-            };
-            Fault::new(ErrorCode::NotFound, format!("cannot read {path}: {error}")).hint(hint)
-        })?;
-        let text = decode_text(path, bytes).map_err(|_| {
-            unusable(path, "it is not a PEM file")
-                .hint("convert a DER file with `openssl x509 -inform der`")
-        })?;
-        Ok(Self {
-            path: path.to_owned(),
-            text: Zeroizing::new(text),
-        })
-    }
-
-    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, Fault> {
-        PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|_| {
-            unusable(&self.path, "it holds no unencrypted PEM private key")
-                .hint("remove a key's password with `openssl pkey`")
-        })
-    }
-
-    /// Returns the certificates in the file: at least one.
-    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Fault> {
-        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
-        all.ok().filter(|all| !all.is_empty()).ok_or_else(|| {
-            unusable(&self.path, "it holds no complete PEM certificate")
-                .hint("a certificate begins with -----BEGIN CERTIFICATE-----")
-        })
-    }
-}
-
 impl KeyFiles {
     pub(super) fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Fault> {
         let Self { certificate, key } = self;
@@ -169,9 +125,4 @@ impl KeyFiles {
             }
         })
     }
-}
-
-pub(super) fn unusable(path: &str, reason: impl std::fmt::Display) -> Fault {
-    let message = format!("cannot use {path}: {reason}");
-    Fault::new(ErrorCode::InvalidArgument, message)
 }

@@ -8,7 +8,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 use x509_parser::time::ASN1Time;
 
-use super::files::{PemFile, unusable};
+use super::pem_file::{PemFile, unusable};
 
 /// The longest notice that a certificate's expiry gets.
 const NOTICE: Millis = Millis(30 * 24 * 60 * 60 * 1000);

@@ -17,8 +17,8 @@ use super::NODE_USER;
 use super::authority::{
     NODE_USAGES, authority_params, cannot_issue, holder_params, is_host, set_validity,
 };
-use super::files::{PemFile, unusable};
 use super::info::{fingerprint, timestamp};
+use super::pem_file::{PemFile, unusable};
 
 /// A new certificate is already valid this long before it was made, for machines with slow clocks.
 const BACKDATED: Millis = Millis(24 * 60 * 60 * 1000);

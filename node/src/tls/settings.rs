@@ -18,7 +18,8 @@ use std::time::Duration;
 use x509_parser::parse_x509_certificate;
 
 use super::authority::{Authority, NODE_HOST};
-use super::files::{CertificateFiles, KeyFiles, PemFile, unusable};
+use super::files::{CertificateFiles, KeyFiles};
+use super::pem_file::{PemFile, unusable};
 use super::{NODE_USER, TlsOptions};
 use crate::ClusterKey;
 

@@ -15,10 +15,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::catalogue::Catalogue;
+use crate::error::{StepError, StepResult};
 use crate::layout::{self, CHANGES, IndexRun, ROWS, RUN_KEYS, RUN_SPAN, Raw};
 use crate::mutation::Mutation;
 use crate::store::Inner;
-use crate::writer::{MemoryUpdate, StepError, StepResult, Writer, open_runs, save_run};
+use crate::writer::{MemoryUpdate, Writer, open_runs, save_run};
 
 /// The maximum size of the queued requests, in KiB. Further requests wait to enter the queue.
 const QUEUE_KIB: usize = 64 * 1024;

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 
 use crate::catalogue::Catalogue;
 use crate::engine::corrupted;
+use crate::error::{StepError, StepResult};
 use crate::layout::{
     self, DATABASES, FORMAT, HOLDS, META, META_FORMAT, META_NEXT_ID, META_THRESHOLD, META_TTL,
     RECORD_VERSION, RELATIONS,
 };
-use crate::writer::{StepError, StepResult};
 
 /// The default history retention, which matches CockroachDB's `gc.ttlseconds`.
 pub const DEFAULT_TIME_TO_LIVE: Millis = Millis(14_400_000);

@@ -6,14 +6,35 @@
 //! work. The engine then reopens the file, which restores the last durable commit.
 
 use holdfast_env::{BlockFile, Disk, RedbFile};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ByteCount, ErrorCode, Fault};
 use redb::{Database, ReadTransaction, ReadableDatabase, WriteTransaction};
 use std::fmt;
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 
-use crate::store::StoreOptions;
+/// The options for opening a store.
+#[derive(Debug, Clone, Copy)]
+pub struct StoreOptions {
+    /// The size of the page cache.
+    pub cache: ByteCount,
+    /// The free disk space below which writes fail with `StorageFull`. The reserve keeps reads,
+    /// hold releases and garbage collection working.
+    pub reserve: ByteCount,
+    /// Whether to verify every page's checksum on open, and reject the file on any mismatch.
+    /// Otherwise this happens only after an unclean stop.
+    pub check_integrity: bool,
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        Self {
+            cache: ByteCount(64 * 1024 * 1024),
+            reserve: ByteCount(16 * 1024 * 1024),
+            check_integrity: false,
+        }
+    }
+}
 
 /// The database of one member.
 pub(crate) struct Engine {

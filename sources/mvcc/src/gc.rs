@@ -11,9 +11,10 @@ use redb::{ReadableTable, Table, WriteTransaction};
 
 use crate::directory::Directory;
 use crate::engine::corrupted;
+use crate::error::StepResult;
 use crate::layout::{self, CHANGES, IndexRun, ROWS, RUNS, Raw};
 use crate::store::MvccStore;
-use crate::writer::{MemoryUpdate, StepResult, Writer};
+use crate::writer::{MemoryUpdate, Writer};
 
 /// The maximum number of versions and index entries that one step removes or visits.
 const STEP_LENGTH: usize = 8192;

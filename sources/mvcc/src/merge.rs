@@ -9,8 +9,8 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
 use crate::engine::corrupted;
+use crate::error::StepResult;
 use crate::layout::{self, IndexRun, Raw};
-use crate::writer::StepResult;
 
 /// The number of keys to read ahead, across all runs.
 const READ_AHEAD: usize = 4096;

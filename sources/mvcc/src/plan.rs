@@ -11,11 +11,11 @@ use holdfast_types::{ByteCount, Fault, Hlc, KeyRange, RelationId, Window};
 use redb::ReadTransaction;
 use std::sync::Arc;
 
+use crate::error::StepResult;
 use crate::layout::{CHANGES, ROWS, RUNS};
 use crate::merge::{ChangeMerge, overlapping_runs};
 use crate::store::{Inner, MvccStore};
 use crate::walk::{Sink, View, walk};
-use crate::writer::StepResult;
 
 /// The number of rows, or changed keys, that one step visits.
 const STEP_ROWS: usize = 100_000;

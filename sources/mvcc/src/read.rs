@@ -11,11 +11,11 @@ use tokio::sync::oneshot;
 
 use crate::catalogue::Visibility;
 use crate::engine::corrupted;
+use crate::error::{StepError, StepResult, history_gone};
 use crate::layout::{self, CHANGES, META, META_THRESHOLD, ROWS, RUNS};
 use crate::merge::{ChangeMerge, overlapping_runs};
 use crate::store::{Inner, MvccStore};
 use crate::walk::{BatchSink, Sink, View, walk};
-use crate::writer::{StepError, StepResult};
 
 /// The size in bytes after which a batch ends at the next key. A stream holds two batches: the
 /// consumer's and one read ahead.
@@ -23,23 +23,6 @@ pub(crate) const BATCH_LENGTH: usize = 1024 * 1024;
 
 /// The maximum number of changed keys to look up for one batch, whether or not they yield rows.
 const MAX_KEYS_LOOKED_UP: usize = 50_000;
-
-/// Rejects a read from before the garbage collection threshold.
-pub(crate) fn history_gone(from: Hlc, threshold: Hlc) -> Result<(), Fault> {
-    if from >= threshold {
-        return Ok(());
-    }
-    Err(Fault::new(
-        ErrorCode::HistoryGone,
-        format!(
-            "history before {} has been discarded; {} cannot be read any more",
-            threshold.wall, from.wall
-        ),
-    )
-    .hint(
-        "take a full backup, or one that starts later; a hold keeps history from being discarded",
-    ))
-}
 
 /// Converts a [`Position`] to the member's clock value.
 pub(crate) fn hlc(position: Position) -> Result<Hlc, Fault> {

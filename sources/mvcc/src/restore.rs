@@ -6,9 +6,9 @@ use holdfast_types::{ErrorCode, Fault, Hlc, JobId, KeyRange, RowSum, TableName, 
 
 use crate::catalogue::Visibility;
 use crate::commit::{CommitRequest, submit};
+use crate::error::history_gone;
 use crate::layout::ROWS;
 use crate::mutation::check_row;
-use crate::read::history_gone;
 use crate::store::MvccStore;
 use crate::walk::{SumSink, View, walk};
 

@@ -13,35 +13,12 @@ use tokio::sync::Mutex as AsyncMutex;
 use crate::catalogue::Visibility;
 use crate::commit::{CommitQueue, CommitRequest, submit};
 use crate::counters::RelationCount;
-use crate::engine::Engine;
+use crate::engine::{Engine, StoreOptions};
+use crate::error::{StepResult, history_gone};
 use crate::layout::ROWS;
 use crate::mutation::{Mutation, check_transaction};
-use crate::read::history_gone;
 use crate::walk::{BatchSink, View, walk};
-use crate::writer::{SharedState, StepResult, Writer};
-
-/// The options for opening a store.
-#[derive(Debug, Clone, Copy)]
-pub struct StoreOptions {
-    /// The size of the page cache.
-    pub cache: ByteCount,
-    /// The free disk space below which writes fail with `StorageFull`. The reserve keeps reads,
-    /// hold releases and garbage collection working.
-    pub reserve: ByteCount,
-    /// Whether to verify every page's checksum on open, and reject the file on any mismatch.
-    /// Otherwise this happens only after an unclean stop.
-    pub check_integrity: bool,
-}
-
-impl Default for StoreOptions {
-    fn default() -> Self {
-        Self {
-            cache: ByteCount(64 * 1024 * 1024),
-            reserve: ByteCount(16 * 1024 * 1024),
-            check_integrity: false,
-        }
-    }
-}
+use crate::writer::{SharedState, Writer};
 
 /// A multi-version table store. Clones refer to the same store.
 ///

@@ -7,8 +7,8 @@ use holdfast_types::{Hlc, KeyRange, Position, RelationId, RowSum};
 use redb::ReadableTable;
 
 use crate::engine::corrupted;
+use crate::error::StepResult;
 use crate::layout::{self, Raw};
-use crate::writer::StepResult;
 
 /// The number of versions to skip one by one before seeking instead.
 const SEEK_AFTER: usize = 12;

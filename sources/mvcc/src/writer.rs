@@ -22,46 +22,8 @@ use crate::clock::HybridClock;
 use crate::counters::Counters;
 use crate::directory::Directory;
 use crate::engine::{Engine, corrupted};
+use crate::error::{StepError, StepResult};
 use crate::layout::{self, IndexRun, META, META_CLOCK_BOUND, META_SEQUENCE, RUNS};
-
-/// Why a step of a transaction stopped.
-pub(crate) enum StepError {
-    /// The request was rejected.
-    Fault(Fault),
-    /// The database failed.
-    Engine(redb::Error),
-}
-
-/// The result of a step of a transaction.
-pub(crate) type StepResult<T> = Result<T, StepError>;
-
-impl From<Fault> for StepError {
-    fn from(fault: Fault) -> Self {
-        Self::Fault(fault)
-    }
-}
-
-macro_rules! engine_errors {
-    ($($error:ty),*) => {
-        $(impl From<$error> for StepError {
-            fn from(error: $error) -> Self {
-                Self::Engine(error.into())
-            }
-        })*
-    };
-}
-
-engine_errors!(redb::TableError, redb::StorageError, redb::TransactionError);
-
-impl StepError {
-    /// Converts the error for callers.
-    pub(crate) fn into_fault(self, engine: &Engine) -> Fault {
-        match self {
-            Self::Fault(fault) => fault,
-            Self::Engine(error) => engine.fault(error),
-        }
-    }
-}
 
 /// The state that readers and the writer share.
 #[derive(Debug)]

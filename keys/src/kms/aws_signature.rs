@@ -1,0 +1,27 @@
+//! AWS Signature Version 4, for requests to KMS and STS.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use holdfast_types::{ErrorCode, Fault};
+use object_store::aws::{AwsAuthorizer, AwsCredential};
+use object_store::client::HttpRequest;
+
+/// Signs a request with a JSON or form body.
+pub(super) fn sign(
+    request: &mut HttpRequest,
+    credential: &AwsCredential,
+    service: &str,
+    region: &str,
+) -> Result<(), Fault> {
+    let hash = digest(
+        &SHA256,
+        request.body().as_bytes().map_or(&[], |body| body.as_ref()),
+    );
+    AwsAuthorizer::new(credential, service, region)
+        .try_authorize(request, Some(hash.as_ref()))
+        .map_err(|error| {
+            Fault::new(
+                ErrorCode::Internal,
+                format!("a request cannot be signed: {error}"),
+            )
+        })
+}
