@@ -434,7 +434,7 @@ fn no_majority_without(node: u64, mut silent: Vec<Member>) -> Fault {
     Fault::new(
         ErrorCode::FailedPrecondition,
         format!(
-            "cannot remove node {node}: {names} currently {verb} not vote, so no majority would remain"
+            "cannot remove node {node}: {names} {verb} not vote at the moment, so no majority would remain"
         ),
     )
     .hint(

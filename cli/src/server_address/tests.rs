@@ -377,7 +377,7 @@ fn an_error_says_where_the_part_came_from() {
     };
     let not_found = explain(&[], ErrorCode::NotFound);
     assert!(
-        not_found.starts_with("look; nobody named a database"),
+        not_found.starts_with("look; no database was named"),
         "{not_found}"
     );
     let not_found = explain(&[("PGDATABASE", "d")], ErrorCode::NotFound);
