@@ -105,7 +105,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Target", &[]),
     ("TaskStep", &[]),
     ("Token", &[(NULL, "user created_by last_used")]),
-    ("User", &[(NULL, "changed")]),
+    ("User", &[]),
     ("UserGrant", &[(NULL, "source")]),
     ("Worker", &[(ID, "incarnation"), (NULL, "locality missing_since")]),
     ("WrapperKey", &[(NULL, "label kdf")]),
