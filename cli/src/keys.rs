@@ -54,6 +54,7 @@ fn keys(
         passphrase: passphrase.unwrap_or_default(),
         kms,
         kdf: kdf.unwrap_or_default().to_owned(),
+        schedule: 0,
     })
 }
 

@@ -43,6 +43,7 @@ mod notes;
 mod plaintext;
 pub mod plan;
 mod questions;
+mod read_keys;
 mod replica;
 mod retention;
 mod schedule;

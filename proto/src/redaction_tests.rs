@@ -65,7 +65,7 @@ fn keys_are_counted_and_not_shown() {
         Some(v1::EncryptionKeys {
             passphrase: "canary".into(),
             kms: vec!["vault://h/transit/k?VAULT_TOKEN=canary".into()],
-            kdf: String::new(),
+            ..v1::EncryptionKeys::default()
         })
     };
     let backup = v1::SubmitBackupRequest {

@@ -277,6 +277,14 @@ pub(crate) struct RestoreArgs {
     /// Return as soon as the job is accepted
     #[arg(long, conflicts_with = "local", help_heading = CLUSTER)]
     pub(crate) detach: bool,
+    /// Open an encrypted chain with the keys that this schedule stores
+    #[arg(
+        long,
+        value_name = "ID",
+        conflicts_with_all = ["local", "to", "passphrase", "passphrase_file", "kms", "kms_file"],
+        help_heading = CLUSTER
+    )]
+    pub(crate) schedule_keys: Option<std::num::NonZeroU64>,
 }
 
 impl RestoreArgs {
@@ -285,6 +293,7 @@ impl RestoreArgs {
         first_given([
             ("--local", self.local),
             ("--into-source", self.into_source.is_some()),
+            ("--schedule-keys", self.schedule_keys.is_some()),
             ("--execution-locality", self.execution_locality.is_some()),
             ("--request-key", self.request_key.is_some()),
             ("--detach", self.detach),

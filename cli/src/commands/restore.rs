@@ -72,7 +72,13 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
             .map(CollectionArg::uri)
             .collect::<Result<_, _>>()?,
     };
-    let encryption = keys::given(context, &arguments.keys, None, false).await?;
+    let encryption = match arguments.schedule_keys {
+        Some(schedule) => Some(v1::EncryptionKeys {
+            schedule: schedule.get(),
+            ..v1::EncryptionKeys::default()
+        }),
+        None => keys::given(context, &arguments.keys, None, false).await?,
+    };
     let now = context.env.clock.now();
     let request = RestoreInvocation {
         utc_offset: Zone::of_machine().utc_offset(arguments.as_of, now),

@@ -56,6 +56,8 @@ pub(super) struct Rule {
     about: String,
     /// The caller must also be a restorer on that source.
     restores_into: bool,
+    /// The schedule whose stored keys the call uses, which needs `admin` on its source.
+    keys_of: Option<ScheduleId>,
     detail: String,
 }
 
@@ -70,6 +72,7 @@ impl Rule {
             removes_backups: false,
             about: String::new(),
             restores_into: false,
+            keys_of: None,
             detail: String::new(),
         }
     }
@@ -120,9 +123,14 @@ impl Rule {
         self
     }
 
-    /// Adds KMS keys that must be allowed.
-    pub(super) fn keys(self, keys: &Option<v1::EncryptionKeys>) -> Self {
-        self.stores(None, keys.as_ref().map_or(&[], |keys| &keys.kms))
+    /// Adds KMS keys that must be allowed, or the schedule whose keys are used.
+    pub(super) fn keys(mut self, keys: &Option<v1::EncryptionKeys>) -> Self {
+        let Some(keys) = keys else { return self };
+        if keys.schedule != 0 {
+            self.keys_of = Some(ScheduleId(keys.schedule));
+        }
+        self.stores(None, &keys.kms)
+            .with("schedule_keys", keys.schedule)
     }
 
     /// Adds an argument to the audit entry, unless it is empty, 0 or false. It must not be secret.
@@ -253,6 +261,12 @@ impl Rule {
         };
         if !is_met {
             return Err(rights.denied(needed));
+        }
+        if let Some(id) = self.keys_of {
+            let source = ledger.schedule(id).map(|it| it.template.source.as_str());
+            if !rights.has(Role::Admin, source) {
+                return Err(rights.denied("the role admin on the schedule's source, to use its keys"));
+            }
         }
         // Moving a schedule that removes backups would remove them in the new place.
         let moves_retention = matches!(self.need, Need::ChangeSchedule(id)

@@ -8,6 +8,7 @@ use holdfast_types::{
 };
 use std::collections::BTreeSet;
 
+use super::job_view::restored;
 use super::slot_holders::{holder_of, name_holders};
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
@@ -64,12 +65,14 @@ pub(super) async fn check_restore(
         .hint("verify the backup with `holdfast verify`; a restore that fails leaves nothing behind"));
     }
     let members = ask_of_restore(core, &present.term, &spec, CheckWhat::Restore).await?;
+    let restored = restored(&spec);
     let lines: Vec<String> = std::iter::once(JobSpec::Restore(spec).describe())
         .chain(notes)
         .collect();
     Ok(v1::CheckRestoreResponse {
         members,
         description: lines.join("; "),
+        restored,
     })
 }
 

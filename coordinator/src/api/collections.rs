@@ -3,6 +3,7 @@
 use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::{BackupId, ChainSummary, CollectionStore, VerifyReport};
 use holdfast_format::{Layer, LayerRelation, Manifest, ManifestEntry, ManifestMember};
+use holdfast_ledger::LayerRecord;
 use holdfast_proto::v1;
 use holdfast_types::{
     AsOf, DatabaseName, ErrorCode, Fault, Findings, HeldRows, Hlc, LayerPath, Position, RelationId,
@@ -11,8 +12,8 @@ use holdfast_types::{
 use std::collections::BTreeMap;
 
 use crate::core::Core;
-use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;
+use crate::read_keys::ReadKeys;
 use crate::retention::{Forecast, ListedChain, forecast};
 use crate::submit::wire_target;
 
@@ -70,10 +71,33 @@ pub(super) async fn list(
                 view.backups = backups(&store, chain, &request).await?;
             }
         }
+        core.replica.read(|ledger| {
+            for view in &mut views {
+                let layers = ledger.catalogue().chain(&address, &view.subdir);
+                add_records(view, &layers);
+            }
+        });
         Ok(v1::ListBackupsResponse { chains: views })
     };
     core.bounded(format!("listing {}", store.uri()), listing)
         .await
+}
+
+/// Adds the ledger's records of a chain's layers, which are sorted by end and then by start.
+fn add_records(chain: &mut v1::Chain, layers: &[&LayerRecord]) {
+    let Some(first) = layers.first() else { return };
+    chain.source = first.source.to_string();
+    chain.target = Some(wire_target(&first.target));
+    // A compaction has the id of the last layer that it replaces. That layer comes later, and wins.
+    let by_id = layers.iter().map(|layer| (BackupId::of(&layer.path).to_string(), *layer));
+    let by_id: BTreeMap<String, &LayerRecord> = by_id.collect();
+    for backup in &mut chain.backups {
+        backup.recorded = by_id.get(&backup.id).map(|layer| v1::RecordedBackup {
+            end: show(layer.end),
+            revision_history: layer.history && layer.start.is_some(),
+            file_bytes: layer.stored.0,
+        });
+    }
 }
 
 /// The number of manifests that a listing reads at once.
@@ -146,7 +170,7 @@ pub(super) async fn show_chain(
     core: &Core,
     request: v1::ShowBackupRequest,
 ) -> Result<v1::ShowBackupResponse, Fault> {
-    let given = read_ring(request.encryption)?;
+    let keys = ReadKeys::parse(request.encryption)?;
     let collection = Collection::to_restore(core, &request.collection, &request.more_collections)?;
     let store = core.open_existing(&collection).await?;
     let subdir = match request.subdir.as_str() {
@@ -155,7 +179,8 @@ pub(super) async fn show_chain(
     };
     let what = format!("reading the chain in {}", store.uri());
     let chosen = core.bounded(&what, store.choose(subdir)).await?;
-    let store = open_chain(core, &store, &chosen.full, &given).await?.store;
+    let open = keys.open(core, &collection, &store, &chosen.full).await?;
+    let store = open.store;
     let chain = core.bounded(&what, store.load_chosen(&chosen)).await?;
     let mut problems: Vec<String> = chain
         .broken()

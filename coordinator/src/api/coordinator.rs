@@ -241,7 +241,8 @@ impl ControlApi for Coordinator {
 
     async fn list_sources(&self) -> Result<v1::ListSourcesResponse, Fault> {
         self.freshen().await?;
-        Ok(self.core.replica.read(protection::sources))
+        let key = &self.core.config.cluster_key;
+        Ok((self.core.replica).read(|ledger| protection::sources(ledger, key)))
     }
 
     async fn check_source(

@@ -119,7 +119,7 @@ fn restored_total(target: &Target) -> u64 {
 }
 
 /// Returns the named objects of a restore, with their new names.
-fn restored(spec: &RestoreSpec) -> Vec<v1::RestoredObject> {
+pub(super) fn restored(spec: &RestoreSpec) -> Vec<v1::RestoredObject> {
     let object = |name: String, new_name: String| v1::RestoredObject { name, new_name };
     match &spec.target {
         Target::Source => Vec::new(),

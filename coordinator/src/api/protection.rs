@@ -2,10 +2,12 @@
 //! gaps or damage.
 
 use holdfast_ledger::{LayerRecord, Ledger};
+use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 use holdfast_types::{Hlc, JobId, JobSpec, JobState, SourceName};
 use std::collections::BTreeMap;
 
+use crate::location::shown;
 use crate::submit;
 
 /// The newest layer of each target, by the target's canonical form.
@@ -18,9 +20,12 @@ type ChainRef<'a> = (&'a str, &'a str);
 type LayerKey<'a> = (ChainRef<'a>, Hlc, Option<Hlc>);
 
 /// Returns all sources, each with the latest time to which it can be restored.
-pub(super) fn sources(ledger: &Ledger) -> v1::ListSourcesResponse {
+pub(super) fn sources(ledger: &Ledger, key: &ClusterKey) -> v1::ListSourcesResponse {
+    let mut last_jobs: BTreeMap<&SourceName, BTreeMap<&str, JobId>> = BTreeMap::new();
     let mut newest: BTreeMap<&SourceName, NewestLayers<'_>> = BTreeMap::new();
     for layer in ledger.catalogue().iter() {
+        let of_source = last_jobs.entry(&layer.source).or_default();
+        of_source.insert(&layer.collection, layer.job);
         let of_source = newest.entry(&layer.source).or_default();
         let known = of_source.entry(layer.target.normal()).or_insert(layer);
         if is_newer(place(layer), place(known)) {
@@ -43,7 +48,10 @@ pub(super) fn sources(ledger: &Ledger) -> v1::ListSourcesResponse {
     let sources = ledger.sources().map(|source| {
         let layers = newest.get(&source.name).into_iter();
         let layers = layers.flat_map(BTreeMap::values);
+        let collections = last_jobs.get(&source.name).into_iter().flatten();
+        let collections = collections.map(|(address, job)| collection(ledger, key, address, *job));
         v1::Source {
+            collections: collections.collect(),
             protection: layers.map(|layer| view(layer)).collect(),
             ..submit::source_view(source)
         }
@@ -51,6 +59,26 @@ pub(super) fn sources(ledger: &Ledger) -> v1::ListSourcesResponse {
     v1::ListSourcesResponse {
         sources: sources.collect(),
         tells_protection: true,
+    }
+}
+
+/// Names a collection's stores as a schedule does, or else as the job that last wrote to it did.
+fn collection(
+    ledger: &Ledger,
+    key: &ClusterKey,
+    address: &str,
+    last_job: JobId,
+) -> v1::SourceCollection {
+    let mut templates = ledger.schedules().map(|schedule| &*schedule.template);
+    let scheduled = templates.find(|template| template.collection == address);
+    let access = scheduled.map(|template| &template.access);
+    let access = access.or_else(|| Some(ledger.job(last_job)?.spec().access()));
+    let (first, more) = match access {
+        Some(access) => shown(key, address, access),
+        None => (address.to_owned(), Vec::new()),
+    };
+    v1::SourceCollection {
+        stores: std::iter::once(first).chain(more).collect(),
     }
 }
 

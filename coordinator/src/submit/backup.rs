@@ -560,7 +560,7 @@ async fn append(
 }
 
 /// Opens a chain with a request's keys, or else with the first of the former keys that works.
-pub(super) async fn open_by_any(
+pub(crate) async fn open_by_any(
     core: &Core,
     store: &CollectionStore,
     subdir: &str,

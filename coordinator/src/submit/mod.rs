@@ -20,7 +20,7 @@ use holdfast_types::{
 use crate::api::path_of;
 use crate::core::Core;
 
-pub(crate) use backup::{is_alone, submit_scheduled, writer};
+pub(crate) use backup::{is_alone, open_by_any, submit_scheduled, writer};
 pub(crate) use compaction::submit_due_compaction;
 pub(crate) use restore::{restore_spec, submit_restore, whole_chain_spec};
 pub(crate) use schedulable::read_template;

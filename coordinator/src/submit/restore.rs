@@ -6,7 +6,6 @@ mod names;
 mod read_chain;
 
 use holdfast_format::{Chain, Manifest, RestorePlan};
-use holdfast_keys::KeyRing;
 use holdfast_proto::v1;
 use holdfast_types::{
     AsOf, ChainKey, ErrorCode, Fault, Globals, JobKind, JobOptions, JobSpec, Locality, Position,
@@ -27,8 +26,8 @@ use super::{
 };
 use crate::access::call;
 use crate::core::Core;
-use crate::encryption::read_ring;
 use crate::location::Collection;
+use crate::read_keys::ReadKeys;
 
 /// A parsed restore request.
 struct RestoreRequest {
@@ -48,7 +47,7 @@ struct RestoreRequest {
     job_options: JobOptions,
     members: Vec<MemberMapping>,
     execution_locality: Locality,
-    keys: KeyRing,
+    keys: ReadKeys,
 }
 
 fn given(text: String) -> Option<String> {
@@ -89,7 +88,7 @@ fn read(
         job_options: job_options(request.options)?,
         members: read_choices(&request.members)?,
         execution_locality: execution_locality(&request.execution_locality)?,
-        keys: read_ring(request.encryption)?,
+        keys: ReadKeys::parse(request.encryption)?,
     };
     if parsed.job_options.globals == Globals::Only && parsed.target != Target::Source {
         return Err(Fault::new(

@@ -247,6 +247,7 @@ pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
                 ..v1::Member::default()
             })
             .collect(),
+        collections: Vec::new(),
         registered: source.registered_at.to_string(),
         protection: Vec::new(),
         notes: Vec::new(),

@@ -1,5 +1,6 @@
 //! Who gets in, what they may do, and what the audit log says about it.
 
+mod schedule_keys;
 mod table;
 
 use crate::scene::{Scene, Trio, WorkerBehaviour, config, full, play, source, until};

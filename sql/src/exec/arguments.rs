@@ -71,11 +71,20 @@ impl Execution<'_> {
                 kms.push(self.text(uri)?);
             }
         }
-        let is_given = passphrase.is_some() || !kms.is_empty();
+        let schedule = match self.option_text(options, "schedule_keys")? {
+            None => 0,
+            Some(text) => text.parse().ok().filter(|id| *id != 0).ok_or_else(|| {
+                let message = "option schedule_keys needs the id of a schedule";
+                SqlError::new(state::INVALID_PARAMETER_VALUE, message)
+                    .hint("SHOW SCHEDULES lists the ids")
+            })?,
+        };
+        let is_given = passphrase.is_some() || !kms.is_empty() || schedule != 0;
         Ok(is_given.then(|| v1::EncryptionKeys {
             passphrase: passphrase.unwrap_or_default(),
             kms,
             kdf: String::new(),
+            schedule,
         }))
     }
 

@@ -201,6 +201,7 @@ pub(crate) static RESTORE: LazyLock<OptionTable> = LazyLock::new(|| OptionTable 
             option("grants", Bool),
             option("owners", Bool),
             option("members", Text),
+            option("schedule_keys", Text),
         ],
     ),
     aliases: &[
@@ -243,6 +244,7 @@ pub(crate) static SHOW_BACKUP: OptionTable = OptionTable {
         option("encryption_passphrase", Secret),
         option("kms", Uris),
         option("privileges", Flag),
+        option("schedule_keys", Text),
         option("skip size", Flag),
     ],
     aliases: &[],

@@ -26,7 +26,7 @@ fn keys(passphrase: &str, kms: &[&str]) -> Option<v1::EncryptionKeys> {
     Some(v1::EncryptionKeys {
         passphrase: passphrase.to_owned(),
         kms: kms.iter().map(|uri| (*uri).to_owned()).collect(),
-        kdf: String::new(),
+        ..v1::EncryptionKeys::default()
     })
 }
 

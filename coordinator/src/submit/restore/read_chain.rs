@@ -11,7 +11,6 @@ use holdfast_types::{AsOf, ChainKey, ErrorCode, Fault, Hlc, Position, Target, Ti
 use super::RestoreRequest;
 use super::members::{chosen_members, member_of_log};
 use crate::core::Core;
-use crate::encryption::open_chain;
 
 /// The maximum number of older chains to open. Chains of other sources may lie in between, and a
 /// listing has no LSNs.
@@ -166,7 +165,8 @@ async fn open(
     store: &CollectionStore,
     chosen: &ChainSelection,
 ) -> Result<RestoreChain, Fault> {
-    let open = open_chain(core, store, &chosen.full, &parsed.keys).await?;
+    let opening = (parsed.keys).open(core, &parsed.collection, store, &chosen.full);
+    let open = opening.await?;
     let what = format!("reading the chain {} in {}", chosen.full, parsed.collection);
     let chain = core.bounded(what, open.store.load_chosen(chosen)).await?;
     Ok(RestoreChain {

@@ -15,6 +15,7 @@ pub(crate) fn source(name: &str, kind: &str) -> v1::Source {
             ..v1::Member::default()
         }],
         registered: "2026-11-23T19:08:00Z".to_owned(),
+        collections: Vec::new(),
         protection: Vec::new(),
         notes: Vec::new(),
     }

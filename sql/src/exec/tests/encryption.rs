@@ -4,6 +4,18 @@ use super::Scene;
 use crate::exec::fake::FakeCluster;
 
 #[tokio::test]
+async fn a_restore_can_use_the_keys_of_a_schedule() {
+    let scene = Scene::new(FakeCluster::new());
+    let restore = "RESTORE FROM LATEST IN 'u' WITH schedule_keys =";
+    let asked = scene.asks(&format!("{restore} '70'")).await;
+    assert!(asked.contains("schedule: 70"), "{asked}");
+    for id in ["'nightly'", "'0'"] {
+        let error = scene.error(&format!("{restore} {id}")).await;
+        assert_eq!(error.state, "22023", "{id}");
+    }
+}
+
+#[tokio::test]
 async fn keys_go_with_every_statement_that_needs_them_and_are_never_shown() {
     let scene = Scene::new(FakeCluster::new());
     for sql in [

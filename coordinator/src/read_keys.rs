@@ -1,0 +1,78 @@
+//! The keys with which a restore or a view opens a chain: the caller's own, or a schedule's.
+
+use holdfast_collection::CollectionStore;
+use holdfast_keys::KeyRing;
+use holdfast_ledger::{Ledger, ScheduleRecord};
+use holdfast_proto::v1;
+use holdfast_types::{ErrorCode, Fault, ScheduleId};
+
+use crate::core::Core;
+use crate::encryption::{OpenChain, open_chain, read_ring};
+use crate::location::Collection;
+use crate::schedule::{former_rings, open_keys};
+use crate::submit::open_by_any;
+
+/// The keys of a request that only reads.
+pub(crate) enum ReadKeys {
+    /// The caller's keys, possibly none.
+    Given(KeyRing),
+    /// The keys that this schedule stores. The access rule has checked the caller's right to them.
+    Schedule(ScheduleId),
+}
+
+impl ReadKeys {
+    /// Parses the keys of a request.
+    pub(crate) fn parse(given: Option<v1::EncryptionKeys>) -> Result<Self, Fault> {
+        let given = given.unwrap_or_default();
+        if given.schedule == 0 {
+            return read_ring(Some(given)).map(Self::Given);
+        }
+        if !given.passphrase.is_empty() || !given.kms.is_empty() {
+            let message = "a schedule's keys cannot be combined with a passphrase or KMS key";
+            return Err(Fault::new(ErrorCode::InvalidArgument, message).hint("give one of them"));
+        }
+        Ok(Self::Schedule(ScheduleId(given.schedule)))
+    }
+
+    /// Opens the chain of `full`. `store` is the open `collection`.
+    pub(crate) async fn open(
+        &self,
+        core: &Core,
+        collection: &Collection,
+        store: &CollectionStore,
+        full: &str,
+    ) -> Result<OpenChain, Fault> {
+        let id = match self {
+            Self::Given(ring) => return open_chain(core, store, full, ring).await,
+            Self::Schedule(id) => *id,
+        };
+        let (schedule, partner) = core.replica.read(|ledger| pair(ledger, id))?;
+        // Another source may use the same key. Its backups must stay closed to this source's admin.
+        if schedule.template.collection != collection.to_string() {
+            let message = format!("schedule {id} does not write to {collection}");
+            return Err(Fault::new(ErrorCode::FailedPrecondition, message)
+                .hint("a schedule's keys work only in its collection: give a passphrase or KMS key"));
+        }
+        let current = read_ring(open_keys(core, schedule.template.keys.as_ref())?)?;
+        // Only the incremental schedule of a pair has former keys.
+        let mut former = former_rings(core, &schedule)?;
+        if let Some(partner) = partner {
+            former.extend(former_rings(core, &partner)?);
+        }
+        let (open, _) = Box::pin(open_by_any(core, store, full, &current, &former)).await?;
+        Ok(open)
+    }
+}
+
+/// Returns a schedule and its partner.
+fn pair(
+    ledger: &Ledger,
+    id: ScheduleId,
+) -> Result<(ScheduleRecord, Option<ScheduleRecord>), Fault> {
+    let schedule = ledger.schedule(id).ok_or_else(|| {
+        Fault::new(ErrorCode::NotFound, format!("there is no schedule {id}"))
+            .hint("list the schedules with `holdfast schedule list`")
+    })?;
+    let partner = schedule.partner.and_then(|id| ledger.schedule(id));
+    Ok((schedule.clone(), partner.cloned()))
+}

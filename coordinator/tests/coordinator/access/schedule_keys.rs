@@ -1,0 +1,72 @@
+//! Restores with the keys that a schedule stores.
+
+use super::{DENIED, VAULT, code, program, restore, schedule, store, two_sources};
+use crate::scene::{full, play};
+use holdfast_client::ControlApi;
+use holdfast_proto::v1;
+use holdfast_types::ErrorCode;
+
+const ELSEWHERE: &str = "memory://elsewhere";
+
+fn keys(passphrase: &str, schedule: u64) -> Option<v1::EncryptionKeys> {
+    Some(v1::EncryptionKeys {
+        passphrase: passphrase.to_owned(),
+        schedule,
+        ..Default::default()
+    })
+}
+
+#[test]
+fn only_an_admin_of_its_source_uses_a_schedules_keys_and_only_in_its_collection() {
+    play(async {
+        let scene = two_sources().await;
+        let api = &scene.api;
+        let allowed = api.allow_store(store(ELSEWHERE, "bank")).await;
+        allowed.expect("allowed");
+        let backup = |into: &str, encryption| v1::SubmitBackupRequest {
+            into: into.to_owned(),
+            encryption,
+            ..full()
+        };
+        for into in [VAULT, ELSEWHERE] {
+            let submitted = api.submit_backup(backup(into, keys("hush", 0))).await;
+            scene.job_in(submitted.expect("a job").job, "succeeded").await;
+        }
+        let request = v1::CreateScheduleRequest {
+            encryption: keys("hush", 0),
+            ..schedule()
+        };
+        let id = api.create_schedule(request).await.expect("a schedule").schedules[0].id;
+        let show = |collection: &str, encryption| v1::ShowBackupRequest {
+            collection: collection.to_owned(),
+            encryption,
+            ..Default::default()
+        };
+
+        let admin = program(api, "admin", &["admin@bank"]).await;
+        let shown = admin.show_backup(show(VAULT, keys("", id))).await;
+        assert_eq!(shown.expect("the chain").layers.len(), 1);
+        for (request, expected) in [
+            (show(ELSEWHERE, keys("", id)), ErrorCode::FailedPrecondition),
+            (show(VAULT, keys("hush", id)), ErrorCode::InvalidArgument),
+            (show(VAULT, keys("", id + 1)), ErrorCode::PermissionDenied),
+        ] {
+            assert_eq!(code(admin.show_backup(request).await), Some(expected));
+        }
+        let writing = admin.submit_backup(backup(VAULT, keys("", id))).await;
+        assert_eq!(code(writing), Some(ErrorCode::InvalidArgument));
+
+        let roles = ["restorer@bank", "operator@bank", "admin@shop"];
+        let other = program(api, "other", &roles).await;
+        let shown = other.show_backup(show(VAULT, keys("", id))).await;
+        assert_eq!(code(shown), DENIED);
+        let request = v1::SubmitRestoreRequest {
+            encryption: keys("", id),
+            ..restore("bank")
+        };
+        assert_eq!(code(other.submit_restore(request).await), DENIED);
+        let shown = other.show_backup(show(VAULT, keys("hush", 0))).await;
+        shown.expect("a restorer who knows the key");
+        scene.handle.shutdown().await;
+    });
+}
