@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The required software: name, the path of one of its files, and Debian package.
-const NEEDED: [(&str, &str, &str); 9] = [
+const NEEDED: [(&str, &str, &str); 10] = [
     // The server of most PostgreSQL tests, with `psql` and `pgbench`.
     (
         "PostgreSQL 15",
@@ -16,6 +16,8 @@ const NEEDED: [(&str, &str, &str); 9] = [
         "postgresql-15",
     ),
     ("PgBouncer", "/usr/sbin/pgbouncer", "pgbouncer"),
+    // The browser of the console's tests.
+    ("Chromium", "/usr/bin/chromium", "chromium"),
     // A software PKCS#11 token.
     ("SoftHSM2", "/usr/bin/softhsm2-util", "softhsm2"),
     // For installing the key management services from PyPI (`keys/testing/`).
@@ -63,7 +65,11 @@ pub(crate) fn install(root: &Path) -> Result<()> {
         install_one(root, name, program, package)?;
     }
     install_seaweed(root)?;
-    install_azurite(root)
+    install_node(root)?;
+    // Azure Blob Storage.
+    install_from_npm(root, "azurite")?;
+    // Drives Chromium, and checks pages for accessibility.
+    install_from_npm(root, "browser")
 }
 
 /// Installs a Debian package if `program` is missing.
@@ -143,28 +149,34 @@ fn install_seaweed(root: &Path) -> Result<()> {
     make_current(root, "seaweed", PIN)
 }
 
-/// Installs Azurite, for Azure Blob Storage.
-fn install_azurite(root: &Path) -> Result<()> {
-    const PIN: &str = "azurite/package-lock.json";
-    if is_current(root, "azurite", PIN)? {
-        println!("{SERVERS}/azurite is installed");
+/// Installs Node.js and npm, unless they are on the path.
+fn install_node(root: &Path) -> Result<()> {
+    if !succeeds(root, "npm --version") {
+        install_one(root, "Node.js", "/usr/bin/npm", "npm")?;
+    }
+    match succeeds(root, "node -e process.exit(+(parseInt(process.versions.node)<20))") {
+        true => Ok(()),
+        false => Err("the tests need Node.js 20 or newer: install it".into()),
+    }
+}
+
+/// Installs the npm packages that the directory `what` pins.
+fn install_from_npm(root: &Path, what: &str) -> Result<()> {
+    let pin = format!("{what}/package-lock.json");
+    if is_current(root, what, &pin)? {
+        println!("{SERVERS}/{what} is installed");
         return Ok(());
     }
-    if !succeeds(root, "npm --version") {
-        return Err("Azurite needs npm: install Node.js 20 or newer".into());
-    }
-    clear(root, "azurite")?;
+    clear(root, what)?;
     for file in ["package.json", "package-lock.json"] {
         fs::copy(
-            root.join(PINS).join("azurite").join(file),
-            root.join(SERVERS).join("azurite").join(file),
+            root.join(PINS).join(what).join(file),
+            root.join(SERVERS).join(what).join(file),
         )?;
     }
     execute(
         root,
-        &format!(
-            "npm ci --prefix {SERVERS}/azurite --silent --no-audit --no-fund --ignore-scripts"
-        ),
+        &format!("npm ci --prefix {SERVERS}/{what} --silent --no-audit --no-fund --ignore-scripts"),
     )?;
-    make_current(root, "azurite", PIN)
+    make_current(root, what, &pin)
 }
