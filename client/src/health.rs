@@ -3,6 +3,8 @@
 //! It uses only data that [`ControlApi`] offers to every client, so a custom monitoring program can
 //! use the same figures.
 
+mod source_status;
+
 use holdfast_proto::v1;
 use holdfast_types::{Age, ByteCount, ErrorCode, Fault, JobState, Locality, Millis, Timestamp};
 use std::collections::BTreeMap;
@@ -10,6 +12,7 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
+pub use self::source_status::{HealthBySource, SourceState, SourceStatus};
 use crate::ControlApi;
 
 /// The timeout for listing sources, schedules and jobs. A cluster that has just lost its leader is

@@ -7,9 +7,11 @@
 
 mod access;
 mod api;
+mod cron;
 mod grpc;
 mod health;
 mod login;
+mod quoting;
 mod retry;
 mod schedule_names;
 mod times;
@@ -18,10 +20,14 @@ mod zone;
 
 pub use access::{describe_role, read_audit_log};
 pub use api::{ControlApi, JobStream};
+pub use cron::Cron;
 pub use grpc::GrpcClient;
-pub use health::{Health, Level, Problem, protected_until};
+pub use health::{
+    Health, HealthBySource, Level, Problem, SourceState, SourceStatus, protected_until,
+};
 pub use holdfast_proto::v1;
 pub use login::{Credential, Credentials, Interface, Logins, Origin, Proof, TOKEN_PREFIX};
+pub use quoting::{is_reserved, quote_name, quote_text};
 pub use retry::{ClientOptions, MAX_ADDRESSES};
 pub use schedule_names::{find_schedules, schedule_to_run};
 pub use times::ago;

@@ -45,6 +45,13 @@ impl Zone {
         format!("{shown}{}", self.0.to_offset(time))
     }
 
+    /// Formats a time in this zone with a `strftime` pattern.
+    #[must_use]
+    pub fn format(&self, time: Timestamp, pattern: &str) -> String {
+        let time = calendar(time).to_zoned(self.0.clone());
+        time.strftime(pattern).to_string()
+    }
+
     /// Returns this zone's offset at `time`, in seconds ahead of UTC.
     pub(crate) fn offset_at(&self, time: Timestamp) -> i32 {
         self.0.to_offset(calendar(time)).seconds()

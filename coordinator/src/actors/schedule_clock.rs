@@ -15,6 +15,7 @@
 //! skipped.
 
 use futures::{StreamExt, stream};
+use holdfast_client::Cron;
 use holdfast_ledger::{Action, Outcome, RunDecision, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
@@ -29,7 +30,6 @@ use std::time::Duration;
 use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
-use crate::schedule::cron::Cron;
 use crate::schedule::{ChainEnds, ends_chain, former_rings, make_request};
 use crate::submit::submit_scheduled;
 

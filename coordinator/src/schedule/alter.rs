@@ -1,5 +1,6 @@
 //! Changing schedules.
 
+use holdfast_client::Cron;
 use holdfast_ledger::{Action, Ledger, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
@@ -8,7 +9,6 @@ use holdfast_types::{
 };
 
 use super::create::{next_of, read_keep};
-use super::cron::Cron;
 use super::pace::{FullsOption, Pace};
 use super::view::views_of;
 use crate::core::Core;

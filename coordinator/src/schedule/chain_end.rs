@@ -8,6 +8,7 @@
 //! is due, and at least as long as the last full took. All of this is computed from the ledger, so
 //! a new leader takes no extra full.
 
+use holdfast_client::Cron;
 use holdfast_ledger::{Job, LastRun, LayerRecord, Ledger, ScheduleRecord};
 use holdfast_types::{
     ErrorCode, Fault, JobId, JobSpec, JobState, Millis, ScheduleId, ScheduledLayer, SourceName,
@@ -15,7 +16,6 @@ use holdfast_types::{
 };
 use std::collections::BTreeSet;
 
-use super::cron::Cron;
 use crate::submit::is_alone;
 
 /// Returns whether this error of an incremental means that its chain is unusable and a full is

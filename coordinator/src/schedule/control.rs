@@ -1,5 +1,6 @@
 //! Pausing, resuming, running and dropping schedules.
 
+use holdfast_client::Cron;
 use holdfast_ledger::{Action, Ledger, Outcome};
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, Fault, ScheduleId, ScheduleVerb};
@@ -7,7 +8,6 @@ use holdfast_types::{ErrorCode, Fault, ScheduleId, ScheduleVerb};
 use super::alter::no_such_schedule;
 use super::chain_end::ChainEnds;
 use super::create::next_of;
-use super::cron::Cron;
 use super::view::views_of;
 use crate::core::Core;
 use crate::replica::unexpected;

@@ -1,5 +1,6 @@
 //! Creating schedules.
 
+use holdfast_client::Cron;
 use holdfast_ledger::{Action, Outcome};
 use holdfast_proto::v1;
 use holdfast_types::{
@@ -7,7 +8,6 @@ use holdfast_types::{
     Timestamp,
 };
 
-use super::cron::Cron;
 use super::pace::{FullsOption, Pace};
 use super::view::views_of;
 use crate::core::Core;

@@ -6,7 +6,6 @@ mod backup_request;
 mod chain_end;
 mod control;
 mod create;
-pub(crate) mod cron;
 mod last_incremental;
 mod overdue;
 mod pace;

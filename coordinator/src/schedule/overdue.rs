@@ -4,10 +4,9 @@
 //! never started, keeps failing or never ends is therefore detected. A run that a manual backup has
 //! made up for is not reported.
 
+use holdfast_client::Cron;
 use holdfast_ledger::{Ledger, ScheduleRecord};
 use holdfast_types::{Millis, ScheduledLayer, Timestamp};
-
-use super::cron::Cron;
 
 /// The time that a run is allowed for starting.
 const GRACE: Millis = Millis(60_000);

@@ -1,8 +1,7 @@
 //! The cadences of fulls and of the incrementals between them.
 
+use holdfast_client::Cron;
 use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
-
-use super::cron::Cron;
 
 const HOUR: Millis = Millis(3_600_000);
 const DAY: Millis = Millis(24 * 3_600_000);

@@ -5,6 +5,7 @@ mod expressions;
 mod secrets;
 mod statements;
 
+use holdfast_client::{quote_name, quote_text};
 use std::fmt;
 
 use super::ast::{
@@ -14,7 +15,6 @@ use super::ast::{
 };
 use super::expression::{Expr, Str};
 use super::options::{OptionKind, OptionValue, Options, Truth};
-use super::words::is_plain;
 
 /// The replacement for a secret.
 const HIDDEN: &str = "'*****'";
@@ -53,10 +53,7 @@ impl Printer<'_, '_> {
     }
 
     fn name(&mut self, name: &str) -> fmt::Result {
-        match is_plain(name) {
-            true => self.put(name),
-            false => write!(self.out, "\"{}\"", name.replace('"', "\"\"")),
-        }
+        self.put(&quote_name(name))
     }
 
     /// Prints a dotted name, such as that of a setting.
@@ -71,7 +68,7 @@ impl Printer<'_, '_> {
     }
 
     fn literal(&mut self, text: &str) -> fmt::Result {
-        write!(self.out, "'{}'", text.replace('\'', "''"))
+        self.put(&quote_text(text))
     }
 
     fn text(&mut self, text: &Str) -> fmt::Result {

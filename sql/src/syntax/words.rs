@@ -1,44 +1,6 @@
 //! Reserved words and session variable names.
 
-/// The words that must be double-quoted to be used as names. Each can continue a statement at a
-/// point where a name is also possible.
-const RESERVED: [&str; 35] = [
-    "all",
-    "and",
-    "as",
-    "between",
-    "by",
-    "database",
-    "distinct",
-    "false",
-    "for",
-    "from",
-    "full",
-    "group",
-    "if",
-    "ilike",
-    "in",
-    "into",
-    "is",
-    "like",
-    "limit",
-    "not",
-    "null",
-    "of",
-    "offset",
-    "or",
-    "order",
-    "recurring",
-    "select",
-    "system",
-    "table",
-    "then",
-    "true",
-    "values",
-    "virtual",
-    "where",
-    "with",
-];
+pub(crate) use holdfast_client::is_reserved;
 
 /// The names of session variables.
 pub(crate) const VARIABLES: [&str; 22] = [
@@ -66,18 +28,6 @@ pub(crate) const VARIABLES: [&str; 22] = [
     "use_backups_with_ids",
 ];
 
-/// Returns whether a lower-case word must be quoted to be used as a name.
-pub(crate) fn is_reserved(word: &str) -> bool {
-    RESERVED.binary_search(&word).is_ok()
-}
-
-/// Returns whether a name can be written without quotes.
-pub(crate) fn is_plain(name: &str) -> bool {
-    let mut chars = name.chars();
-    let starts = matches!(chars.next(), Some('a'..='z' | '_'));
-    starts && chars.all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_')) && !is_reserved(name)
-}
-
 /// Returns the word in `list` that the user probably meant.
 pub(crate) fn nearest<'a>(typed: &str, list: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // Allow one typo in a short word, and two in a longer one.
@@ -97,9 +47,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reserved_words_are_in_order() {
-        assert!(RESERVED.is_sorted() && VARIABLES.is_sorted());
-        assert!(is_reserved("into") && !is_reserved("accounts"));
+    fn the_variables_are_in_order() {
+        assert!(VARIABLES.is_sorted());
     }
 
     #[test]

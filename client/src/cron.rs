@@ -20,7 +20,7 @@ const FIELDS: usize = 5;
 
 /// A cadence. It is stored and shown as it was written.
 #[derive(Debug, Clone)]
-pub(crate) struct Cron {
+pub struct Cron {
     text: String,
     pattern: croner::Cron,
 }
@@ -30,7 +30,7 @@ impl Cron {
     ///
     /// # Errors
     /// `InvalidArgument` if the text is invalid, or the cadence never occurs.
-    pub(crate) fn read(text: &str) -> Result<Self, Fault> {
+    pub fn read(text: &str) -> Result<Self, Fault> {
         let text = text.trim();
         let refuse = |why: String| {
             Fault::new(
@@ -68,7 +68,8 @@ impl Cron {
     }
 
     /// Returns the first occurrence after `time`.
-    pub(crate) fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
+    #[must_use]
+    pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
         let time: DateTime<Utc> =
             DateTime::from_timestamp_micros(i64::try_from(time.as_micros()).ok()?)?;
         let next = self.pattern.find_next_occurrence(&time, false).ok()?;
@@ -78,10 +79,57 @@ impl Cron {
 
     /// Returns the interval between the next two occurrences. As in CockroachDB, frequencies are
     /// compared by this.
-    pub(crate) fn gap(&self, now: Timestamp) -> Option<Millis> {
+    #[must_use]
+    pub fn gap(&self, now: Timestamp) -> Option<Millis> {
         let first = self.next_after(now)?;
         Some(self.next_after(first)?.since(first))
     }
+
+    /// Returns the occurrences after `time`, in order.
+    pub fn occurrences(&self, time: Timestamp) -> impl Iterator<Item = Timestamp> {
+        std::iter::successors(self.next_after(time), |time| self.next_after(*time))
+    }
+
+    /// Describes the cadence: `Every day at 02:30 UTC`.
+    #[must_use]
+    pub fn in_words(&self) -> String {
+        let mut words = WORDS.iter();
+        let word = words.find(|(word, _)| word.eq_ignore_ascii_case(&self.text));
+        let fields = word.map_or(self.text.as_str(), |(_, fields)| fields);
+        let fields: Vec<&str> = fields.split_whitespace().collect();
+        common_words(&fields)
+            .unwrap_or_else(|| format!("{} (UTC)", self.pattern.describe().trim_end_matches('.')))
+    }
+}
+
+/// Describes the common cadences more briefly than the library does.
+fn common_words(fields: &[&str]) -> Option<String> {
+    const DAYS: [&str; 7] = ["Sun", "Mon", "Tues", "Wednes", "Thurs", "Fri", "Satur"];
+    let number = |field: &str| field.parse::<usize>().ok();
+    // Other steps leave a shorter gap at the end of each hour or day.
+    let step = |field: &str, period: usize| {
+        number(field.strip_prefix("*/")?).filter(|step| *step > 1 && period.is_multiple_of(*step))
+    };
+    let at = |hour, minute| {
+        Some(format!(
+            "at {:02}:{:02} UTC",
+            number(hour)?,
+            number(minute)?
+        ))
+    };
+    Some(match *fields {
+        ["*", "*", "*", "*", "*"] => "Every minute".to_owned(),
+        ["0", "*", "*", "*", "*"] => "Every hour".to_owned(),
+        [minute, "*", "*", "*", "*"] => format!("Every {} minutes", step(minute, 60)?),
+        ["0", hour, "*", "*", "*"] if hour.starts_with('*') => {
+            format!("Every {} hours", step(hour, 24)?)
+        }
+        [minute, hour, "*", "*", "*"] => format!("Every day {}", at(hour, minute)?),
+        [minute, hour, "*", "*", day] => {
+            format!("Every {}day {}", DAYS[number(day)? % 7], at(hour, minute)?)
+        }
+        _ => return None,
+    })
 }
 
 impl fmt::Display for Cron {
@@ -102,6 +150,21 @@ mod tests {
         let cron = Cron::read(cron).unwrap_or_else(|fault| panic!("{cron}: {fault}"));
         let next = cron.next_after(time(after)).expect("it comes");
         next.to_string()
+    }
+
+    #[test]
+    fn cadences_are_put_into_words() {
+        for (cron, expected) in [
+            ("@Hourly", "Every hour"),
+            ("*/15 * * * *", "Every 15 minutes"),
+            ("0 */6 * * *", "Every 6 hours"),
+            ("30 2 * * *", "Every day at 02:30 UTC"),
+            ("@weekly", "Every Sunday at 00:00 UTC"),
+            ("5 4 * * 3", "Every Wednesday at 04:05 UTC"),
+            ("0 12 15 * *", "At 12:00, on day 15 (UTC)"),
+        ] {
+            assert_eq!(Cron::read(cron).expect("a cadence").in_words(), expected);
+        }
     }
 
     #[test]

@@ -1,0 +1,253 @@
+//! Sorts a cluster's health by source, and decides which sources count as protected.
+
+use holdfast_proto::v1;
+use holdfast_types::{Millis, Timestamp};
+
+use super::{Health, Level, Problem, has_all, names, protected_until, time};
+
+/// How well a source is protected. The worst state comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SourceState {
+    /// The source or the cluster has a critical problem.
+    AtRisk,
+    /// It has no backup.
+    NoBackup,
+    /// It has a problem that is not critical.
+    NeedsAttention,
+    /// It has backups, but no active schedule renews all of them.
+    Unscheduled,
+    /// Active schedules renew all its backups, and it has no problem.
+    Protected,
+}
+
+/// The protection of one source.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SourceStatus {
+    /// The source's name.
+    pub name: String,
+    /// The summary of all other fields.
+    pub state: SourceState,
+    /// The latest time to which all backed-up parts can be restored.
+    pub protected_until: Option<Timestamp>,
+    /// The period whose changes would be lost if the source were lost now.
+    pub exposure: Option<Millis>,
+    /// The databases and tables that are backed up. Empty: the whole source, or nothing.
+    pub parts: Vec<String>,
+    /// When the next backup is due.
+    pub next_run: Option<Timestamp>,
+    /// Its problems, the most urgent first.
+    pub problems: Vec<Problem>,
+}
+
+/// A cluster's health, by source.
+#[derive(Debug, Clone, PartialEq)]
+pub struct HealthBySource {
+    /// The sources, in the order of their states and then of their names.
+    pub sources: Vec<SourceStatus>,
+    /// The problems that belong to no source, the most urgent first.
+    pub cluster: Vec<Problem>,
+}
+
+impl Health {
+    /// Assigns each of [`Health::problems`] to its source or to the cluster.
+    #[must_use]
+    pub fn by_source(&self, now: Timestamp) -> HealthBySource {
+        let mut bare = self.clone();
+        (bare.sources, bare.schedules, bare.jobs) = (Vec::new(), Vec::new(), None);
+        (bare.status.holds, bare.status.foreign_slots) = (Vec::new(), Vec::new());
+        let common = bare.problems(now, None);
+        let mut sources: Vec<SourceStatus> = (self.sources.iter())
+            .map(|source| self.narrowed(&bare, source).status_of(source, &common, now))
+            .collect();
+        sources.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
+        let mut cluster = self.problems(now, None);
+        cluster.retain(|problem| !sources.iter().any(|it| it.problems.contains(problem)));
+        HealthBySource { sources, cluster }
+    }
+
+    /// Returns `bare` with one source and everything that belongs to it.
+    fn narrowed(&self, bare: &Self, source: &v1::Source) -> Self {
+        fn only<T: Clone>(all: &[T], is_own: impl Fn(&T) -> bool) -> Vec<T> {
+            all.iter().filter(|it| is_own(it)).cloned().collect()
+        }
+        let (name, status) = (&source.name, &self.status);
+        let mut health = bare.clone();
+        health.sources = vec![source.clone()];
+        health.schedules = only(&self.schedules, |it| it.source == *name);
+        health.jobs = (self.jobs.as_deref()).map(|jobs| only(jobs, |it| it.source == *name));
+        health.status.holds = only(&status.holds, |it| it.source == *name);
+        health.status.foreign_slots = only(&status.foreign_slots, |it| it.source == *name);
+        health
+    }
+
+    /// Evaluates the only source. `common` has the problems of the cluster itself.
+    fn status_of(&self, source: &v1::Source, common: &[Problem], now: Timestamp) -> SourceStatus {
+        let mut problems = self.problems(now, None);
+        let is_critical = problems.iter().any(|it| it.level == Level::Critical);
+        problems.retain(|problem| !common.contains(problem));
+        let protected_until = protected_until(source);
+        let state = if is_critical {
+            SourceState::AtRisk
+        } else if protected_until.is_none() {
+            SourceState::NoBackup
+        } else if !problems.is_empty() {
+            SourceState::NeedsAttention
+        } else if source.protection.iter().all(|part| self.renews(part)) {
+            SourceState::Protected
+        } else {
+            SourceState::Unscheduled
+        };
+        let mut parts: Vec<String> = source.protection.iter().flat_map(names).cloned().collect();
+        parts.sort();
+        parts.dedup();
+        if source.protection.iter().any(|part| names(part).is_empty()) {
+            parts.clear();
+        }
+        let next_runs = self.schedules.iter().filter_map(|it| time(&it.next_run));
+        SourceStatus {
+            name: source.name.clone(),
+            state,
+            protected_until,
+            exposure: protected_until.map(|until| now.since(until)),
+            parts,
+            next_run: next_runs.min(),
+            problems,
+        }
+    }
+
+    /// Returns whether an active schedule backs up everything in `part`.
+    fn renews(&self, part: &v1::Protection) -> bool {
+        let mut active = self.schedules.iter().filter(|it| it.status == "ACTIVE");
+        active.any(|schedule| {
+            let scheduled = v1::Protection {
+                target: schedule.target.clone(),
+                ..v1::Protection::default()
+            };
+            has_all(&scheduled, part)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use SourceState::{AtRisk, NeedsAttention, NoBackup, Protected, Unscheduled};
+    use holdfast_types::{ErrorCode, Fault};
+
+    const NOW: &str = "2026-12-23T12:00:00Z";
+    const BEFORE: &str = "2026-12-23T11:50:00Z";
+    const LATER: &str = "2026-12-23T13:00:00Z";
+
+    fn database(name: &str) -> Option<v1::Target> {
+        Some(v1::Target {
+            databases: vec![name.to_owned()],
+            tables: Vec::new(),
+        })
+    }
+
+    /// The protected sources `bank` and `shop`.
+    fn healthy() -> Health {
+        let mut health = Health::default();
+        (health.status.cluster_id, health.status.leader) = ("ab".to_owned(), 1);
+        for (id, name) in [(1, "bank"), (2, "shop")] {
+            health.sources.push(v1::Source {
+                name: name.to_owned(),
+                protection: vec![v1::Protection {
+                    until: BEFORE.to_owned(),
+                    ..v1::Protection::default()
+                }],
+                ..v1::Source::default()
+            });
+            health.schedules.push(v1::Schedule {
+                id,
+                source: name.to_owned(),
+                status: "ACTIVE".to_owned(),
+                next_run: LATER.to_owned(),
+                ..v1::Schedule::default()
+            });
+        }
+        health
+    }
+
+    fn by_source(health: &Health) -> HealthBySource {
+        health.by_source(NOW.parse().expect("a time"))
+    }
+
+    #[test]
+    fn a_protected_source_has_its_times() {
+        let status = by_source(&healthy()).sources.remove(0);
+        assert_eq!((status.name.as_str(), status.state), ("bank", Protected));
+        assert_eq!(status.protected_until, time(BEFORE));
+        assert_eq!(status.exposure, Some(Millis(600_000)));
+        assert_eq!(status.next_run, time(LATER));
+        assert!(status.parts.is_empty() && status.problems.is_empty());
+    }
+
+    #[test]
+    fn a_problem_changes_only_its_own_source_which_then_comes_first() {
+        type Damage = fn(&mut Health);
+        let cases: [(Damage, SourceState, usize); 7] = [
+            (
+                |it| it.schedules[1].overdue_since = BEFORE.into(),
+                AtRisk,
+                1,
+            ),
+            (|it| it.sources[1].protection[0].damaged_job = 8, AtRisk, 1),
+            (|it| it.sources[1].protection.clear(), NoBackup, 1),
+            (
+                |it| it.schedules[1].status = "PAUSED".into(),
+                NeedsAttention,
+                1,
+            ),
+            (
+                |it| {
+                    it.status.holds.push(v1::Hold {
+                        source: "shop".to_owned(),
+                        missing_on: vec!["m".to_owned()],
+                        ..v1::Hold::default()
+                    });
+                },
+                NeedsAttention,
+                1,
+            ),
+            (|it| it.schedules.truncate(1), Unscheduled, 0),
+            (|it| it.schedules[1].target = database("a"), Unscheduled, 0),
+        ];
+        for (damage, state, problems) in cases {
+            let mut health = healthy();
+            damage(&mut health);
+            let found = by_source(&health);
+            let states = found.sources.iter();
+            let states = states.map(|it| (it.name.as_str(), it.state, it.problems.len()));
+            let expected = [("shop", state, problems), ("bank", Protected, 0)];
+            assert_eq!(states.collect::<Vec<_>>(), expected);
+            assert_eq!(found.cluster, []);
+        }
+    }
+
+    #[test]
+    fn only_a_critical_problem_of_the_cluster_puts_every_source_at_risk() {
+        for (code, state) in [
+            (ErrorCode::Unsupported, Protected),
+            (ErrorCode::DeadlineExceeded, AtRisk),
+        ] {
+            let mut health = healthy();
+            health.unanswered.push(Fault::new(code, "no schedules"));
+            let found = by_source(&health);
+            assert_eq!(found.cluster.len(), 1);
+            for source in found.sources {
+                assert_eq!((source.state, source.problems.len()), (state, 0));
+            }
+        }
+    }
+
+    #[test]
+    fn a_source_that_is_backed_up_in_part_names_the_parts() {
+        let mut health = healthy();
+        health.sources[0].protection[0].target = database("a");
+        assert_eq!(by_source(&health).sources[0].parts, ["a"]);
+        let whole = health.sources[1].protection[0].clone();
+        health.sources[0].protection.push(whole);
+        assert!(by_source(&health).sources[0].parts.is_empty());
+    }
+}
