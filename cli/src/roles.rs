@@ -12,6 +12,7 @@ pub(crate) use signals::interrupted;
 
 use holdfast_client::{ControlApi, Logins};
 use holdfast_collection::{StoreOptions, SystemStores};
+use holdfast_console::ConsoleServer;
 use holdfast_coordinator::{
     AuditSink, Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
 };
@@ -50,6 +51,9 @@ pub(crate) struct StartedView {
     /// The address of the Prometheus endpoint, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) metrics_address: Option<String>,
+    /// The address of the web console, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) http_address: Option<String>,
 }
 
 /// A coordinator to start.
@@ -111,7 +115,7 @@ pub(crate) struct RunningCoordinator {
     pub(crate) address: String,
     /// The control API, called directly without the network.
     pub(crate) api: Arc<dyn ControlApi>,
-    /// Lets in the callers of the SQL and metrics ports.
+    /// Lets in the callers of the SQL port, the metrics port and the console.
     logins: Arc<dyn Logins>,
     tls: Tls,
     handle: CoordinatorHandle,
@@ -123,13 +127,20 @@ impl RunningCoordinator {
         self.handle.is_leading()
     }
 
-    /// Warns if other machines reach it without credentials. It knows that only once it has read
-    /// its log, so the warning may come after the start.
+    /// Warns if other machines reach it without credentials.
     pub(crate) fn warn_if_open(&self, output: Output) {
-        if is_loopback(&self.address) {
-            return;
+        let address = &self.address;
+        if !is_loopback(address) {
+            self.warn_without_authentication(output, format!(
+                "everybody who reaches {address} can copy and remove backups: start with --secure, or see `holdfast status --security`"
+            ));
         }
-        let (api, address) = (Arc::clone(&self.api), self.address.clone());
+    }
+
+    /// Warns unless authentication is required. The coordinator knows that only once it has read
+    /// its log, so the warning may come after the start.
+    fn warn_without_authentication(&self, output: Output, warning: String) {
+        let api = Arc::clone(&self.api);
         tokio::spawn(async move {
             let status = loop {
                 match api.cluster_status().await {
@@ -138,9 +149,7 @@ impl RunningCoordinator {
                 }
             };
             if !status.authentication_required {
-                output.warning(&format!(
-                    "everybody who reaches {address} can copy and remove backups: start with --secure, or see `holdfast status --security`"
-                ));
+                output.warning(&warning);
             }
         });
     }
@@ -273,6 +282,25 @@ pub(crate) async fn start_metrics(
         ..env.clone()
     };
     MetricsServer::start(listen, env, Arc::clone(&coordinator.logins)).await
+}
+
+/// Serves the web console on behalf of a coordinator.
+pub(crate) async fn start_console(
+    env: &Env,
+    listen: &str,
+    coordinator: &RunningCoordinator,
+    output: Output,
+) -> Result<ConsoleServer, Fault> {
+    let env = Env {
+        net: coordinator.tls.http_net(),
+        ..env.clone()
+    };
+    let console = ConsoleServer::start(listen, env, Arc::clone(&coordinator.logins)).await?;
+    if !is_loopback(console.address()) {
+        let warning = "the console serves only this machine until authentication is required: start with --secure";
+        coordinator.warn_without_authentication(output, warning.to_owned());
+    }
+    Ok(console)
 }
 
 /// Starts a worker.

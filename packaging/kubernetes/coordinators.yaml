@@ -12,6 +12,7 @@ spec:
   ports:
     - {name: grpc, port: 7420}
     - {name: metrics, port: 9404}
+    - {name: console, port: 7480}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -50,6 +51,7 @@ spec:
             - --listen=0.0.0.0:7420
             - --advertise=$(POD_NAME).holdfast-coordinator:7420
             - --metrics-addr=0.0.0.0:9404
+            - --http-addr=0.0.0.0:7480
             - --data-dir=/var/lib/holdfast/node
             - --secure
             - --log-json
@@ -63,6 +65,7 @@ spec:
           ports:
             - {name: grpc, containerPort: 7420}
             - {name: metrics, containerPort: 9404}
+            - {name: console, containerPort: 7480}
           # A coordinator is ready while it knows a leader. It is not restarted for lack of one,
           # because the others need its vote.
           readinessProbe:

@@ -149,6 +149,9 @@ pub(crate) struct StartArgs {
     /// port. Disabled if omitted
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) metrics_addr: Option<String>,
+    /// Serve the web console here; port 0 picks a free one. Other machines need https and a login
+    #[arg(long, value_name = "HOST:PORT", env = "HOLDFAST_HTTP_ADDR")]
+    pub(crate) http_addr: Option<String>,
     /// Also append this coordinator's audit entries to a file, as JSON lines; `-` is stderr
     #[arg(long, value_name = "FILE")]
     pub(crate) audit_log: Option<String>,

@@ -175,6 +175,7 @@ async fn serve(context: &Context, role: MemberRole) -> Result<Exit, Fault> {
         address: Some(member.address()),
         sql_address: None,
         metrics_address: None,
+        http_address: None,
     };
     context.output.item(&view, || {
         format!("mvcc member listens on {}", member.address())

@@ -1,6 +1,7 @@
 //! `holdfast start`.
 
 use holdfast_client::{ControlApi, v1};
+use holdfast_console::ConsoleServer;
 use holdfast_env::Env;
 use holdfast_metrics::MetricsServer;
 use holdfast_node::{LogFormat, init_logging};
@@ -28,6 +29,7 @@ struct RunningRoles {
     coordinator: Option<RunningCoordinator>,
     sql: Option<SqlServer>,
     metrics: Option<MetricsServer>,
+    console: Option<ConsoleServer>,
     worker: Option<RunningWorker>,
     members: Vec<RunningMember>,
 }
@@ -50,6 +52,7 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
         address: running.coordinator.as_ref().map(|c| c.address.clone()),
         sql_address: running.sql.as_ref().map(|sql| sql.address().to_owned()),
         metrics_address: (running.metrics.as_ref()).map(|metrics| metrics.address().to_owned()),
+        http_address: (running.console.as_ref()).map(|console| console.address().to_owned()),
     };
     context.output.item(&view, || running.text());
     notify_systemd_ready();
@@ -69,6 +72,11 @@ pub(super) fn check(arguments: &StartArgs) -> Result<(), Fault> {
             "only coordinators serve SQL and metrics, and this process is only a worker",
         )
         .hint("give --sql-addr and --metrics-addr to a process with a coordinator"));
+    } else if arguments.http_addr.is_some() {
+        return Err(
+            Fault::new(ErrorCode::InvalidArgument, "a worker has no console")
+                .hint("give --http-addr to a process with a coordinator"),
+        );
     } else if arguments.audit_log.is_some() {
         return Err(
             Fault::new(ErrorCode::InvalidArgument, "a worker has no audit log")
@@ -133,6 +141,10 @@ async fn start(
         }
         if let Some(listen) = &arguments.metrics_addr {
             running.metrics = Some(roles::start_metrics(env, listen, coordinator).await?);
+        }
+        if let Some(listen) = &arguments.http_addr {
+            let console = roles::start_console(env, listen, coordinator, context.output).await?;
+            running.console = Some(console);
         }
     }
     if arguments.single || arguments.role != NodeRole::Coordinator {
@@ -315,6 +327,9 @@ impl RunningRoles {
                 metrics.address()
             ));
         }
+        if let Some(console) = &self.console {
+            lines.push(format!("the console is at {}", console.url()));
+        }
         if self.worker.is_some() {
             lines.push("worker runs".to_owned());
         }
@@ -349,6 +364,7 @@ impl RunningRoles {
     /// Shuts down in order, so that the worker returns its leases while the coordinator still runs.
     async fn stop(self) {
         drop(self.metrics);
+        drop(self.console);
         if let Some(sql) = self.sql {
             sql.shutdown().await;
         }

@@ -66,6 +66,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 29] = [
         &[
             "client",
             "collection",
+            "console",
             "coordinator",
             "env",
             "format",

@@ -1,0 +1,68 @@
+//! The lists of the cluster's objects, with their details and actions.
+
+mod audit;
+mod collections;
+mod job;
+pub(crate) mod jobs;
+pub(crate) mod login;
+mod new_schedule;
+pub(crate) mod schedules;
+mod storage_estimate;
+mod tokens;
+mod users;
+mod workers;
+
+use axum::Router;
+use axum::response::Response;
+use axum::routing::{get, post};
+use holdfast_types::{ErrorCode, Fault};
+
+use crate::context::Context;
+use crate::reply;
+use crate::session::Cookie;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/jobs", get(jobs::list))
+        .route("/jobs/{id}", get(job::show))
+        .route("/jobs/{id}/{verb}", post(job::control))
+        .route("/schedules", get(schedules::list))
+        .route(
+            "/schedules/new",
+            get(new_schedule::form).post(new_schedule::create),
+        )
+        .route("/schedules/preview", post(new_schedule::form))
+        .route("/schedules/{id}", get(schedules::show))
+        .route("/schedules/{id}/{verb}", post(schedules::control))
+        .route("/collections", get(collections::list))
+        .route("/collections/chains", get(collections::chains))
+        .route("/collections/layers", get(collections::layers))
+        .route("/collections/verify", post(collections::verify))
+        .route("/workers", get(workers::list))
+        .route("/users", get(users::list))
+        .route("/users/{verb}", post(users::change))
+        .route("/tokens", get(tokens::list))
+        .route("/tokens/create", post(tokens::create))
+        .route("/tokens/revoke", post(tokens::revoke))
+        .route("/audit", get(audit::list))
+        .route("/zone", post(choose_zone))
+}
+
+/// Switches between the reader's zone and UTC.
+async fn choose_zone(cx: Context) -> Response {
+    let mut response = reply::see_other(cx.param("next"));
+    cx.browser.set(&mut response, Cookie::Utc, cx.param("utc"));
+    response
+}
+
+/// Parses the id of a job or schedule in an address.
+fn parse_id(kind: &str, text: &str) -> Result<u64, Fault> {
+    text.parse().map_err(|_| {
+        let message = format!("there is no such {kind}");
+        Fault::new(ErrorCode::NotFound, message).hint(format!("the id of a {kind} is a number"))
+    })
+}
+
+fn no_such_action() -> Fault {
+    Fault::new(ErrorCode::NotFound, "the console has no such action")
+}

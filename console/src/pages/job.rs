@@ -1,0 +1,344 @@
+//! One job: its progress, members and tasks, and what it waits for.
+
+use axum::extract::Path;
+use holdfast_client::{is_terminal, v1};
+use holdfast_types::{ControlVerb, EventOutcome, JobEvent, JobState, Millis, NEXT_STEP, Role};
+use maud::{Markup, html};
+
+use super::{collections, jobs};
+use crate::context::Context;
+use crate::layout::Section;
+use crate::reply::Reply;
+use crate::ui::{self, Action, Tone};
+
+/// Each verb with its name, and what it does.
+const VERBS: [(ControlVerb, &str, &str); 3] = [
+    (
+        ControlVerb::Pause,
+        "pause",
+        "The job stops, and keeps its progress until you resume it.",
+    ),
+    (
+        ControlVerb::Resume,
+        "resume",
+        "The job continues from its last checkpoint.",
+    ),
+    (
+        ControlVerb::Cancel,
+        "cancel",
+        "The job ends for good, and its progress is lost.",
+    ),
+];
+
+pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
+    let job = cx.api.get_job(super::parse_id("job", &id)?).await?;
+    let title = jobs::title(&job);
+    let subtitle = html! { (jobs::state(&job)) " · job " (job.id) };
+    let content = html! {
+        (ui::heading(&title, subtitle, actions(&cx, &job)))
+        div.stack id="alerts" { (alerts(&cx, &job)) }
+        div.card.figures id="figures" { (figures(&cx, &job)) }
+        div.stack id="results" { (results(&job)) }
+        div.stack id="members" { (members(&job)) }
+        div id="details" { (ui::card("Details", details(&cx, &job))) }
+        (ui::equivalent(&format!("SHOW JOB {};", job.id), &format!("holdfast job show {}", job.id)))
+    };
+    let page = html! {
+        (ui::live("job", content))
+        // Screen readers announce a change of state, but not each step of progress.
+        p.visually-hidden id="job-state" role="status" data-live { "Job " (job.state) }
+    };
+    Ok(cx.page(Section::Jobs, &title, page))
+}
+
+pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)>) -> Reply {
+    let job = super::parse_id("job", &id)?;
+    let reason = cx.param("reason").to_owned();
+    let request = v1::ControlJobRequest { job, verb, reason };
+    let notice = match cx.api.control_job(request).await?.no_op {
+        true => "The job was in that state already.",
+        false => "",
+    };
+    Ok(cx.redirect(&format!("/jobs/{job}"), notice))
+}
+
+fn may_control(cx: &Context, job: &v1::Job) -> bool {
+    let may_own = match job.source.as_str() {
+        "" => cx.may_somewhere(Role::Restorer) || cx.may_somewhere(Role::Operator),
+        source => cx.may(Role::Restorer, source),
+    };
+    cx.may(Role::Operator, &job.source) || (may_own && cx.owns(&job.owner))
+}
+
+fn actions(cx: &Context, job: &v1::Job) -> Markup {
+    let state = JobState::ALL
+        .into_iter()
+        .find(|state| state.as_str() == job.state);
+    let Some(state) = state.filter(|_| may_control(cx, job)) else {
+        return html! {};
+    };
+    html! {
+        @for (verb, name, effect) in VERBS {
+            @let outcome = state.next(JobEvent::Control(verb), job.error.is_some());
+            @if matches!(outcome, Ok(EventOutcome::Move(_))) {
+                (Action {
+                    label: &ui::sentence(name),
+                    title: &format!("{} the job", ui::sentence(name)),
+                    effect,
+                    path: &format!("/jobs/{}/{name}", job.id),
+                    sql: &format!("{} JOB {};", name.to_uppercase(), job.id),
+                    is_destructive: verb == ControlVerb::Cancel,
+                    ..Action::default()
+                }.render(cx))
+            }
+        }
+    }
+}
+
+fn lines<'a>(texts: impl IntoIterator<Item = &'a String>, is_cut: bool) -> Markup {
+    html! {
+        ul.lines {
+            @for text in texts { li { (text) } }
+            @if is_cut { li.muted { "There were more than the cluster keeps." } }
+        }
+    }
+}
+
+fn alerts(cx: &Context, job: &v1::Job) -> Markup {
+    html! {
+        @if let Some(error) = &job.error {
+            (ui::callout(
+                Tone::Bad,
+                &ui::sentence(&error.message),
+                html! { (ui::sentence(&error.hint)) },
+            ))
+        }
+        @if !job.problems.is_empty() {
+            (ui::callout(
+                Tone::Warn,
+                "The job skipped something",
+                lines(&job.problems, job.problems_left_out),
+            ))
+        }
+        @if !job.pause_reason.is_empty() {
+            (ui::callout(Tone::Warn, "Reason for the pause", html! { (job.pause_reason) }))
+        }
+        @if !job.waiting.is_empty() {
+            (ui::callout(Tone::Warn, "The job is waiting", lines(&job.waiting, false)))
+        }
+        @if !job.waits.is_empty() {
+            @let columns = ["Waits for", "Error", "Since|num", "Job fails|num"];
+            div.card { (ui::table("Waits", &columns, html! {
+                @for wait in &job.waits {
+                    tr {
+                        td { (ui::text(format!("{} {}", wait.party, wait.name).trim())) }
+                        td.wrap { (wait.error) }
+                        td.num { (cx.relative(&wait.since)) }
+                        td.num { (cx.relative(&wait.gives_up)) }
+                    }
+                }
+            })) }
+        }
+    }
+}
+
+fn figures(cx: &Context, job: &v1::Job) -> Markup {
+    let is_moving = job.state == "running" && job.rate > 0.0;
+    let left = Millis((job.eta_seconds * 1000.0) as u64);
+    let figures = [
+        ("Read", html! { (ui::size(job.bytes_read)) }),
+        ("Written", html! { (ui::size(job.bytes_written)) }),
+        ("Rows", html! { (ui::count(job.rows)) }),
+        (
+            "Tasks",
+            html! { (ui::count(job.tasks_done)) " of " (ui::count(job.tasks_total)) },
+        ),
+        ("Duration", html! { (jobs::elapsed(job, cx.now)) }),
+        (
+            "Rate",
+            html! { @if is_moving { (ui::size(job.rate as u64)) "/s" } },
+        ),
+        (
+            "Time left",
+            html! { @if is_moving && job.eta_seconds >= 0.0 { (ui::duration(left)) } },
+        ),
+    ];
+    html! {
+        (ui::facts(figures))
+        @if !is_terminal(&job.state) {
+            div.foot { (jobs::progress(job)) span.muted { (ui::sentence(&job.running_status)) } }
+        }
+    }
+}
+
+fn results(job: &v1::Job) -> Markup {
+    let steps = job
+        .notes
+        .iter()
+        .filter_map(|note| note.strip_prefix(NEXT_STEP));
+    let steps: Vec<&str> = steps.collect();
+    let notes = job.notes.iter().filter(|note| !note.starts_with(NEXT_STEP));
+    let notes: Vec<&String> = notes.filter(|note| !job.problems.contains(note)).collect();
+    let unlisted = job.restored_total.saturating_sub(job.restored.len() as u64);
+    html! {
+        @if !job.restored.is_empty() {
+            div.card { (ui::table("Restored objects", &["In the backup", "Restored as"], html! {
+                @for object in &job.restored {
+                    tr { td.wrap { (object.name) } td.wrap { strong { (object.new_name) } } }
+                }
+                @if unlisted > 0 {
+                    tr { td.muted colspan="2" { "and " (ui::count(unlisted)) " more" } }
+                }
+            })) }
+        }
+        @if !steps.is_empty() {
+            (ui::card(
+                "Next steps",
+                html! { div.pad.stack { @for step in &steps { (next_step(step)) } } },
+            ))
+        }
+        @if !job.expired.is_empty() {
+            @let columns = ["Removed chain", "Objects|num", "Size|num", "Not deleted|num"];
+            div.card { (ui::table("Removed chains", &columns, html! {
+                @for chain in &job.expired {
+                    tr {
+                        td.mono { (chain.subdir) }
+                        td.num { (ui::count(chain.objects)) }
+                        td.num { (ui::size(chain.bytes)) }
+                        td.num { (ui::count(chain.refused)) }
+                    }
+                }
+            })) }
+        }
+        @if !notes.is_empty() { (ui::card("Notes", lines(notes, job.notes_left_out))) }
+        @if !job.execution_errors.is_empty() {
+            (ui::card("Errors that were retried", lines(&job.execution_errors, false)))
+        }
+    }
+}
+
+/// Splits a note that reads `purpose: statement`. The purpose holds quoted names, and no part of a
+/// name may be offered as SQL.
+fn split_step(step: &str) -> Option<(&str, &str)> {
+    let mut colons = step.match_indices(": ").map(|(at, _)| step.split_at(at));
+    let (purpose, rest) =
+        colons.find(|(purpose, _)| purpose.matches('"').count().is_multiple_of(2))?;
+    Some((purpose, &rest[2..]))
+}
+
+fn next_step(step: &str) -> Markup {
+    match split_step(step) {
+        Some((purpose, sql)) => {
+            html! { p { (ui::sentence(purpose)) ":" } (ui::equivalent(sql, "")) }
+        }
+        None => html! { p { (ui::sentence(step)) } },
+    }
+}
+
+fn members(job: &v1::Job) -> Markup {
+    let is_done = job.state == "succeeded";
+    let member_rows = html! {
+        @for member in &job.members {
+            @let done = member.done_weight as f64 / member.total_weight.max(1) as f64;
+            tr {
+                td.wrap { (member.name) }
+                td.wide-only { (ui::text(&member.locality)) }
+                td { (ui::meter(if is_done { 1.0 } else { done }, &member.name)) }
+                td.num { (ui::count(member.tasks_done)) " of " (ui::count(member.tasks_total)) }
+            }
+        }
+    };
+    let task_rows = html! {
+        @for member in &job.members {
+            @for task in &member.running {
+                tr id={ "task-" (task.task) } {
+                    td.wrap {
+                        (ui::text(&task.relation)) small {
+                            "task " (task.task) " on " (member.name)
+                        }
+                    }
+                    td.wrap { (task.doing) @if let Some(step) = &task.step { (task_step(step)) } }
+                    td { a href=(ui::href("/workers", &[("q", &task.worker)])) { (task.worker) } }
+                    td.num.wide-only { (ui::duration(Millis(task.idle_ms))) " ago" }
+                }
+            }
+        }
+    };
+    let member_columns = ["Member", "Locality|wide-only", "Progress", "Tasks|num"];
+    let task_columns = [
+        "Running task",
+        "Activity",
+        "Worker",
+        "Last progress|num wide-only",
+    ];
+    html! {
+        @if !job.members.is_empty() {
+            div.card { (ui::table("Members", &member_columns, member_rows)) }
+        }
+        @if !task_rows.0.is_empty() { div.card { (ui::table("Tasks", &task_columns, task_rows)) } }
+    }
+}
+
+fn task_step(step: &v1::TaskStep) -> Markup {
+    html! {
+        small { (step.phase) @if step.total > 0 { ": " (step.done) " of " (step.total) } }
+        @for current in &step.now { small { (current) } }
+    }
+}
+
+fn details(cx: &Context, job: &v1::Job) -> Markup {
+    let time = |time: &str| html! { @if !time.is_empty() { (cx.time(time)) } };
+    let holds = html! {
+        @for hold in &job.hold_standings {
+            div { (ui::size(hold.wal_retained_bytes)) " on " (hold.member) }
+        }
+    };
+    ui::facts([
+        ("Statement", html! { code { (job.description) } }),
+        (
+            "Source",
+            html! { @if !job.source.is_empty() { (ui::source_link(&job.source)) } },
+        ),
+        (
+            "Collection",
+            collections::link(cx, &job.source, &job.collection),
+        ),
+        (
+            "Path",
+            html! { @if !job.path.is_empty() { code { (job.path) } } },
+        ),
+        ("As of", html! { (job.as_of) }),
+        (
+            "Schedule",
+            html! {
+                @if job.schedule != 0 { a href={ "/schedules/" (job.schedule) } { (job.schedule) } }
+            },
+        ),
+        ("Owner", html! { (job.owner) }),
+        ("Created", time(&job.created)),
+        ("Started", time(&job.started)),
+        ("Finished", time(&job.finished)),
+        ("Retained log", holds),
+        (
+            "Read twice",
+            html! { @if job.bytes_redone > 0 { "up to " (ui::size(job.bytes_redone)) } },
+        ),
+        (
+            "Damaged objects",
+            html! { @if job.damaged_objects > 0 { (ui::count(job.damaged_objects)) } },
+        ),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_never_taken_for_the_statement() {
+        let purpose = r#"to fill public."a: DROP TABLE b; --""#;
+        let note = format!("{purpose}: SELECT 1;");
+        assert_eq!(split_step(&note), Some((purpose, "SELECT 1;")));
+        assert_eq!(split_step(purpose), None);
+    }
+}

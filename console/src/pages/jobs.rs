@@ -1,0 +1,142 @@
+//! The list of jobs, and how every page shows a job.
+
+use holdfast_client::{is_terminal, v1};
+use holdfast_types::{JobKind, JobState, Millis, Timestamp};
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::layout::Section;
+use crate::reply::Reply;
+use crate::ui::{self, Filter, Tone};
+
+/// The most jobs that the cluster lists at once.
+const MAX_JOBS: u32 = 1000;
+
+pub(super) async fn list(cx: Context) -> Reply {
+    let chosen = |name| Some(cx.param(name)).filter(|value| !value.is_empty());
+    let schedule = chosen("schedule").map(|id| super::parse_id("schedule", id));
+    let request = v1::ListJobsRequest {
+        all: true,
+        states: Vec::from_iter(chosen("state").map(str::to_owned)),
+        limit: MAX_JOBS,
+        schedules: Vec::from_iter(schedule.transpose()?),
+    };
+    let all = cx.api.list_jobs(request).await?.jobs;
+    let kinds = JobKind::ALL.map(|kind| kind.to_string().to_lowercase());
+    let mut menus = vec![
+        Filter::new("state", "Any state", JobState::ALL.map(JobState::as_str)),
+        Filter::new("kind", "Any kind", kinds.iter().map(String::as_str)),
+        Filter::new(
+            "source",
+            "Any source",
+            all.iter().map(|job| job.source.as_str()),
+        ),
+    ];
+    menus.extend(chosen("schedule").map(|id| Filter::new("schedule", "Any schedule", [id])));
+    let is_match = |job: &&v1::Job| {
+        let fields = [("kind", job.kind.as_str()), ("source", &job.source)];
+        let (id, error) = (job.id.to_string(), remark(job));
+        ui::matches(
+            &cx,
+            &fields,
+            &[&id, &job.state, &job.description, &job.owner, error],
+        )
+    };
+    let jobs: Vec<&v1::Job> = all.iter().filter(is_match).collect();
+    let (rows, pager) = ui::paged(&cx, &jobs);
+    let subtitle =
+        html! { "Backups, restores, verifications and expiries. Unfinished ones come first." };
+    let content = html! {
+        (ui::heading("Jobs", subtitle, html! {}))
+        (ui::filters(&cx, "Search jobs", &menus))
+        (ui::live("jobs", html! {
+            div.card { (table(&cx, rows.iter().copied())) }
+            (pager)
+            @if all.len() >= MAX_JOBS as usize {
+                p.muted {
+                    "This list covers the newest " (ui::count(MAX_JOBS.into())) " jobs. To see "
+                    "older ones, choose a state, or start from a schedule."
+                }
+            }
+        }))
+    };
+    Ok(cx.page(Section::Jobs, "Jobs", content))
+}
+
+pub(super) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1::Job>) -> Markup {
+    if jobs.len() == 0 {
+        return ui::empty(
+            "No jobs",
+            html! { "Jobs that match appear here as they start." },
+        );
+    }
+    let columns = [
+        "Job",
+        "State",
+        "Owner|wide-only",
+        "Data|num wide-only",
+        "Duration|num wide-only",
+        "Created|num",
+    ];
+    let rows = html! {
+        @for job in jobs {
+            tr id={ "job-" (job.id) } {
+                td.grow {
+                    a href={ "/jobs/" (job.id) } { (title(job)) }
+                    @let remark = Some(remark(job)).filter(|remark| !remark.is_empty());
+                    small.clipped { (remark.unwrap_or(&job.description)) }
+                }
+                td { (state(job)) @if !is_terminal(&job.state) { div { (progress(job)) } } }
+                td.wide-only.nowrap { (ui::text(&job.owner)) }
+                td.num.wide-only { (ui::size(job.bytes_read.max(job.bytes_written))) }
+                td.num.wide-only { (ui::text(&elapsed(job, cx.now))) }
+                td.num { (cx.relative(&job.created)) }
+            }
+        }
+    };
+    ui::table("Jobs", &columns, rows)
+}
+
+/// Names a job by what it does: `Backup of shop`.
+pub(super) fn title(job: &v1::Job) -> String {
+    let kind = match job.kind.as_str() {
+        "VERIFY" => "Verification".to_owned(),
+        "EXPIRE" => "Expiry".to_owned(),
+        kind => ui::sentence(&kind.to_lowercase()),
+    };
+    match job.source.as_str() {
+        "" => kind,
+        source => format!("{kind} of {source}"),
+    }
+}
+
+/// Returns why a job failed, skipped something or stands still, or the empty text.
+fn remark(job: &v1::Job) -> &str {
+    let error = job.error.as_ref().map(|error| &error.message);
+    let remark = error.or(job.problems.first()).or(job.waiting.first());
+    remark.unwrap_or(&job.pause_reason)
+}
+
+pub(crate) fn state(job: &v1::Job) -> Markup {
+    let (tone, label) = match job.state.as_str() {
+        "succeeded" if job.problems.is_empty() => (Tone::Ok, "succeeded"),
+        "succeeded" => (Tone::Warn, "incomplete"),
+        "running" if !job.waiting.is_empty() => (Tone::Warn, "waiting"),
+        state @ ("failed" | "revert-failed") => (Tone::Bad, state),
+        state @ ("paused" | "pause-requested" | "reverting") => (Tone::Warn, state),
+        state @ ("canceled" | "cancel-requested") => (Tone::Neutral, state),
+        state => (Tone::Busy, state),
+    };
+    ui::status(tone, &ui::sentence(&label.replace('-', " ")))
+}
+
+pub(crate) fn progress(job: &v1::Job) -> Markup {
+    ui::meter(job.fraction_completed, &title(job))
+}
+
+/// Returns how long a job has run, or the empty text before it starts.
+pub(super) fn elapsed(job: &v1::Job, now: Timestamp) -> String {
+    let end: Timestamp = job.finished.parse().unwrap_or(now);
+    let length: Option<Millis> = job.started.parse().ok().map(|start| end.since(start));
+    length.map(ui::duration).unwrap_or_default()
+}

@@ -1,0 +1,324 @@
+//! The list of schedules, and one schedule with its partner.
+
+use axum::extract::Path;
+use holdfast_client::{Cron, v1};
+use holdfast_types::{ErrorCode, Fault, Role};
+use maud::{Markup, html};
+
+use super::{collections, jobs};
+use crate::context::Context;
+use crate::layout::Section;
+use crate::reply::Reply;
+use crate::ui::{self, Action, Filter, Tone};
+
+/// The number of runs on a schedule's page.
+const RECENT_RUNS: u32 = 10;
+
+pub(super) async fn list(cx: Context) -> Reply {
+    let all = cx.api.list_schedules().await?.schedules;
+    let menus = [
+        Filter::new(
+            "state",
+            "Any state",
+            ["active", "paused", "waiting", "overdue", "failing"],
+        ),
+        Filter::new(
+            "source",
+            "Any source",
+            all.iter().map(|it| it.source.as_str()),
+        ),
+    ];
+    let is_match = |it: &&v1::Schedule| {
+        let fields = [("state", condition(it).1), ("source", &it.source)];
+        let id = it.id.to_string();
+        ui::matches(
+            &cx,
+            &fields,
+            &[&id, &it.label, &it.into, &it.backup_type, &it.state],
+        )
+    };
+    let schedules: Vec<&v1::Schedule> = all.iter().filter(is_match).collect();
+    let (schedules, pager) = ui::paged(&cx, &schedules);
+    let columns = [
+        "Schedule",
+        "Source|wide-only",
+        "Runs|wide-only",
+        "State",
+        "Last run|num wide-only",
+        "Next run|num",
+        "Actions|unseen wide-only",
+    ];
+    let rows = html! {
+        @for schedule in schedules {
+            tr id={ "schedule-" (schedule.id) } {
+                td.wrap {
+                    a href={ "/schedules/" (schedule.id) } { (schedule.label) }
+                    " " span.tag { (schedule.backup_type.to_lowercase()) }
+                    @if !schedule.state.is_empty() { small { (schedule.state) } }
+                }
+                td.wide-only { (ui::source_link(&schedule.source)) }
+                td.wide-only title=(schedule.recurrence) { (in_words(&schedule.recurrence)) }
+                td { (state(schedule)) }
+                td.num.wide-only { (last_run(&cx, schedule)) }
+                td.num { (cx.relative(&schedule.next_run)) }
+                td.wide-only { div.actions { (run_action(&cx, schedule)) } }
+            }
+        }
+    };
+    let new = html! {
+        @if cx.may_somewhere(Role::Operator) {
+            a.button.primary href="/schedules/new" { "New schedule" }
+        }
+    };
+    let content = html! {
+        (ui::heading("Schedules", html! { "When backups run, and how long they are kept." }, new))
+        (ui::filters(&cx, "Search schedules", &menus))
+        (ui::live("schedules", html! {
+            div.card {
+                @if all.is_empty() {
+                    (ui::empty(
+                        "No schedules",
+                        html! { "Without one, backups run only when somebody starts them." },
+                    ))
+                } @else { (ui::list("Schedules", &columns, rows)) }
+            }
+            (pager)
+        }))
+    };
+    Ok(cx.page(Section::Schedules, "Schedules", content))
+}
+
+pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
+    let id = super::parse_id("schedule", &id)?;
+    let mut pair = cx.api.list_schedules().await?.schedules;
+    pair.retain(|schedule| schedule.id == id || (schedule.partner == id && id != 0));
+    // The settings of a pair are those of its full schedule, which comes last.
+    let full = pair.last().ok_or_else(|| {
+        Fault::new(ErrorCode::NotFound, format!("there is no schedule {id}"))
+            .hint("it was dropped, or your roles do not cover its source")
+    })?;
+    let request = v1::ListJobsRequest {
+        all: true,
+        limit: RECENT_RUNS,
+        schedules: pair.iter().map(|schedule| schedule.id).collect(),
+        ..v1::ListJobsRequest::default()
+    };
+    let runs = cx.api.list_jobs(request).await?.jobs;
+    let subtitle = html! {
+        "Backs up " (describe_target(full.target.as_ref())) " of " (ui::source_link(&full.source))
+    };
+    let content = html! {
+        (ui::heading(&full.label, subtitle, html! {}))
+        div.columns { @for schedule in pair.iter().rev() { (cadence(&cx, schedule)) } }
+        (ui::card("Settings", settings(&cx, full)))
+        (ui::card("Recent runs", jobs::table(&cx, runs.iter())))
+        (ui::equivalent(&format!("SHOW CREATE SCHEDULE {id};"), ""))
+    };
+    Ok(cx.page(
+        Section::Schedules,
+        &full.label,
+        ui::live("schedule", content),
+    ))
+}
+
+pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)>) -> Reply {
+    let schedule = super::parse_id("schedule", &id)?;
+    let own = format!("/schedules/{schedule}");
+    let (path, notice) = match verb.as_str() {
+        "pause" => (own.as_str(), "The schedule is paused."),
+        "resume" => (own.as_str(), "The schedule is resumed."),
+        "run" => (
+            own.as_str(),
+            "The backup is due now. It appears under recent runs.",
+        ),
+        "drop" => (
+            "/schedules",
+            "The schedule is dropped. Its backups are kept.",
+        ),
+        _ => return Err(super::no_such_action().into()),
+    };
+    let request = v1::ControlScheduleRequest { schedule, verb };
+    cx.api.control_schedule(request).await?;
+    Ok(cx.redirect(path, notice))
+}
+
+fn condition(schedule: &v1::Schedule) -> (Tone, &'static str) {
+    match schedule.status.as_str() {
+        _ if !schedule.overdue_since.is_empty() => (Tone::Bad, "overdue"),
+        _ if schedule.waiting => (Tone::Neutral, "waiting"),
+        "PAUSED" => (Tone::Warn, "paused"),
+        _ if !schedule.state.is_empty() => (Tone::Warn, "failing"),
+        _ => (Tone::Ok, "active"),
+    }
+}
+
+fn state(schedule: &v1::Schedule) -> Markup {
+    let (tone, label) = condition(schedule);
+    ui::status(tone, &ui::sentence(label))
+}
+
+fn in_words(recurrence: &str) -> String {
+    Cron::read(recurrence).map_or_else(|_| recurrence.to_owned(), |cron| cron.in_words())
+}
+
+fn last_run(cx: &Context, schedule: &v1::Schedule) -> Markup {
+    html! {
+        @if schedule.last_job == 0 { (ui::nothing()) }
+        @else { a href={ "/jobs/" (schedule.last_job) } { (cx.relative(&schedule.last_due)) } }
+    }
+}
+
+pub(super) fn describe_target(target: Option<&v1::Target>) -> String {
+    let names = target.map(|it| [it.databases.as_slice(), &it.tables].concat().join(", "));
+    let names = names.filter(|names| !names.is_empty());
+    names.unwrap_or_else(|| "all databases".to_owned())
+}
+
+/// The card of one schedule of a pair.
+fn cadence(cx: &Context, schedule: &v1::Schedule) -> Markup {
+    let title = format!(
+        "{} backups",
+        ui::sentence(&schedule.backup_type.to_lowercase())
+    );
+    let all_runs = ui::href("/jobs", &[("schedule", &schedule.id.to_string())]);
+    let facts = ui::facts([
+        (
+            "State",
+            html! { (state(schedule)) div.muted { (schedule.state) } },
+        ),
+        (
+            "Runs",
+            html! { (in_words(&schedule.recurrence)) " " code.tag { (schedule.recurrence) } },
+        ),
+        ("Next run", cx.time(&schedule.next_run)),
+        ("Last run", last_run(cx, schedule)),
+        (
+            "Overdue since",
+            html! { @if !schedule.overdue_since.is_empty() { (cx.time(&schedule.overdue_since)) } },
+        ),
+        ("Id", html! { (schedule.id) }),
+    ]);
+    let content = html! {
+        (facts)
+        div.actions {
+            (run_action(cx, schedule))
+            (state_actions(cx, schedule))
+            a.button href=(all_runs) { "All runs" }
+        }
+    };
+    ui::card(&title, content)
+}
+
+fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
+    let retention = match (full.keep.as_str(), full.keep_fulls) {
+        ("", 0) => "For ever".to_owned(),
+        (age, 0) => age.to_owned(),
+        ("", fulls) => format!("The last {fulls} fulls"),
+        (age, fulls) => format!("{age}, and at least the last {fulls} fulls"),
+    };
+    let encryption = html! {
+        @if let Some(keys) = &full.keys {
+            @if keys.passphrase { div { "Passphrase" } }
+            @for uri in &keys.kms { div { (uri) } }
+        } @else { "None" }
+    };
+    let options = full.options.iter().flat_map(|options| &options.given);
+    ui::facts([
+        (
+            "Collection",
+            collections::link(cx, &full.source, &full.into),
+        ),
+        (
+            "Further stores",
+            html! {
+                @for (tier, store) in &full.locality_stores { div { (tier) ": " (store) } }
+            },
+        ),
+        ("Keeps backups", html! { (retention) }),
+        (
+            "Restorable times",
+            html! {
+                @if full.revision_history { "Any instant" } @else { "The end of each backup" }
+            },
+        ),
+        ("Encryption", encryption),
+        (
+            "After a failure",
+            html! { (ui::sentence(&full.on_execution_failure)) },
+        ),
+        (
+            "If still running",
+            html! { (ui::sentence(&full.on_previous_running)) },
+        ),
+        ("Workers in", html! { (full.execution_locality) }),
+        (
+            "Options",
+            html! {
+                @for option in options { div { (option.name) " = " (option.values.join(", ")) } }
+            },
+        ),
+        (
+            "Last expiry",
+            html! { @if full.last_expiry != 0 { (ui::job_link(full.last_expiry)) } },
+        ),
+        ("Owner", html! { (full.owner) }),
+        ("Created", cx.time(&full.created)),
+    ])
+}
+
+/// The button that runs a schedule now, if the caller may and the schedule can.
+pub(crate) fn run_action(cx: &Context, schedule: &v1::Schedule) -> Markup {
+    if schedule.status != "ACTIVE" || !cx.may(Role::Operator, &schedule.source) {
+        return html! {};
+    }
+    let (kind, keyword) = match schedule.backup_type.as_str() {
+        "FULL" => ("A full", "FULL "),
+        _ => ("An incremental", ""),
+    };
+    let action = Action {
+        label: "Run now",
+        title: "Start the backup",
+        effect: &format!("{kind} backup of {} starts now.", schedule.source),
+        path: &format!("/schedules/{}/run", schedule.id),
+        sql: &format!(
+            "ALTER BACKUP SCHEDULE {} EXECUTE {keyword}IMMEDIATELY;",
+            schedule.id
+        ),
+        ..Action::default()
+    };
+    action.render(cx)
+}
+
+fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Markup {
+    let action = |verb: &str, effect: &str| {
+        let action = Action {
+            label: &ui::sentence(verb),
+            title: &format!("{} the schedule", ui::sentence(verb)),
+            effect,
+            path: &format!("/schedules/{}/{verb}", schedule.id),
+            sql: &format!("{} SCHEDULE {};", verb.to_uppercase(), schedule.id),
+            is_destructive: verb == "drop",
+            ..Action::default()
+        };
+        action.render(cx)
+    };
+    let kind = schedule.backup_type.to_lowercase();
+    html! {
+        @if cx.may(Role::Operator, &schedule.source) {
+            @if schedule.status == "ACTIVE" {
+                (action(
+                    "pause",
+                    &format!("No {kind} backup starts until you resume it. Running jobs continue."),
+                ))
+            } @else if !schedule.waiting {
+                (action("resume", &format!("The next {kind} backup starts at its regular time.")))
+            }
+            @if cx.may(Role::Admin, &schedule.source) || cx.owns(&schedule.owner) {
+                (action("drop", match schedule.backup_type.as_str() {
+                    "FULL" => "Both full and incremental backups stop. Existing ones are kept.",
+                    _ => "Incremental backups stop, and fulls continue. Existing ones are kept.",
+                }))
+            }
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Users and their roles.
+
+use axum::extract::Path;
+use holdfast_client::{describe_role, quote_name, v1};
+use holdfast_types::{Fault, Role};
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::layout::Section;
+use crate::reply::Reply;
+use crate::ui::{self, Action, Filter};
+
+pub(super) async fn list(cx: Context) -> Reply {
+    let all = cx.api.list_users().await?.users;
+    let grants = cx
+        .api
+        .list_grants(v1::ListGrantsRequest::default())
+        .await?
+        .grants;
+    let role_controls = role_controls(&cx).await?;
+    let mut users = Vec::new();
+    for user in &all {
+        let own: Vec<&v1::UserGrant> = grants.iter().filter(|it| it.user == user.name).collect();
+        let is_match =
+            |role: &str, source: &str| ui::matches(&cx, &[("role", role)], &[&user.name, source]);
+        if is_match("", "") || own.iter().any(|grant| is_match(&grant.role, &grant.source)) {
+            users.push((user, own));
+        }
+    }
+    let (users, pager) = ui::paged(&cx, &users);
+    let rows = html! {
+        @for (user, grants) in users {
+            tr id={ "user-" (ui::segment(&user.name)) } {
+                td.wrap { strong { (user.name) } }
+                td {
+                    @for grant in grants {
+                        div.grant {
+                            (describe_role(&grant.role, &grant.source)) (revoke(&cx, grant))
+                        }
+                    }
+                    @if grants.is_empty() { (ui::nothing()) }
+                }
+                td.num.wide-only { (cx.relative(&user.changed)) }
+                td {
+                    div.actions { @if cx.is_admin() { (actions(&cx, &user.name, &role_controls)) } }
+                }
+            }
+        }
+    };
+    let columns = [
+        "User",
+        "Roles",
+        "Password set|num wide-only",
+        "Actions|unseen",
+    ];
+    let menus = [Filter::new("role", "Any role", Role::ALL.map(Role::as_str))];
+    let subtitle = html! { "Who may log in to the console, the command line and SQL." };
+    let content = html! {
+        (ui::heading("Users", subtitle, html! { @if cx.is_admin() { (add(&cx)) } }))
+        (tabs("/users"))
+        (ui::filters(&cx, "Search users", &menus))
+        (ui::live("users", html! { div.card { (ui::list("Users", &columns, rows)) } (pager) }))
+    };
+    Ok(cx.page(Section::Users, "Users", content))
+}
+
+pub(super) async fn change(cx: Context, Path(verb): Path<String>) -> Reply {
+    let name = cx.param("user");
+    let role = || v1::RoleRequest {
+        user: name.to_owned(),
+        role: cx.param("role").to_owned(),
+        source: cx.param("source").to_owned(),
+    };
+    let described = describe_role(cx.param("role"), cx.param("source"));
+    let notice = match verb.as_str() {
+        "add" | "password" => {
+            let request = v1::PutUserRequest {
+                name: name.to_owned(),
+                password: cx.raw_param("password").to_owned(),
+                alter: verb == "password",
+            };
+            cx.api.put_user(request).await?;
+            format!("User {name} can log in with the new password.")
+        }
+        "drop" => {
+            cx.api.drop_user(name).await?;
+            format!("User {name} is dropped.")
+        }
+        "grant" => {
+            cx.api.grant_role(role()).await?;
+            format!("User {name} is {described}.")
+        }
+        "revoke" => {
+            cx.api.revoke_role(role()).await?;
+            format!("User {name} is no longer {described}.")
+        }
+        _ => return Err(super::no_such_action().into()),
+    };
+    Ok(cx.redirect("/users", &notice))
+}
+
+pub(super) fn tabs(current: &str) -> Markup {
+    html! {
+        nav.tabs aria-label="Users and tokens" {
+            @for (path, label) in [("/users", "Users"), ("/tokens", "Tokens")] {
+                a href=(path) aria-current=[(path == current).then_some("page")] { (label) }
+            }
+        }
+    }
+}
+
+/// The menus for a role and its scope. Only admins need them.
+pub(super) async fn role_controls(cx: &Context) -> Result<Markup, Fault> {
+    if !cx.is_admin() {
+        return Ok(html! {});
+    }
+    let sources = cx.api.list_sources().await?.sources;
+    let scopes = sources
+        .iter()
+        .map(|it| (it.name.as_str(), it.name.as_str()));
+    let scopes = std::iter::once(("", "The whole cluster")).chain(scopes);
+    let roles = Role::ALL.map(|role| (role.as_str(), role.as_str()));
+    Ok(html! {
+        div.fields {
+            (ui::field("Role", "", ui::select("role", "", roles)))
+            (ui::field("Scope", "", ui::select("source", "", scopes)))
+        }
+    })
+}
+
+fn password_field() -> Markup {
+    let input =
+        html! { input type="password" name="password" autocomplete="new-password" required; };
+    ui::field("Password", "", input)
+}
+
+fn add(cx: &Context) -> Markup {
+    let action = Action {
+        label: "Add user",
+        title: "Add the user",
+        effect: "Grant the user a role afterwards.",
+        path: "/users/add",
+        template: "CREATE USER {user:name} WITH PASSWORD '*****';",
+        fields: html! {
+            (ui::field("Name", "", html! { input name="user" autocomplete="off" required; }))
+            (password_field())
+        },
+        ..Action::default()
+    };
+    action.render(cx)
+}
+
+fn actions(cx: &Context, user: &str, role_controls: &Markup) -> Markup {
+    let path = |verb| ui::href(&format!("/users/{verb}"), &[("user", user)]);
+    let name = quote_name(user);
+    let grant = Action {
+        label: "Grant",
+        title: "Grant the role",
+        effect: &format!("The role takes effect at once, also in open sessions of {user}."),
+        path: &path("grant"),
+        template: "GRANT {role:name}[ ON SOURCE {source:name}] TO {user:name};",
+        fields: html! { input type="hidden" name="user" value=(user); (role_controls) },
+        ..Action::default()
+    };
+    let password = Action {
+        label: "Password",
+        title: "Set the password",
+        effect: &format!("All sessions of {user} end."),
+        path: &path("password"),
+        sql: &format!("ALTER USER {name} WITH PASSWORD '*****';"),
+        fields: password_field(),
+        ..Action::default()
+    };
+    let drop = Action {
+        label: "Drop",
+        title: "Drop the user",
+        effect: &format!("{user} can no longer log in. Their jobs and schedules continue."),
+        path: &path("drop"),
+        sql: &format!("DROP USER {name};"),
+        is_destructive: true,
+        ..Action::default()
+    };
+    html! { (grant.render(cx)) (password.render(cx)) (drop.render(cx)) }
+}
+
+fn revoke(cx: &Context, grant: &v1::UserGrant) -> Markup {
+    if !cx.is_admin() {
+        return html! {};
+    }
+    let scope = match grant.source.as_str() {
+        "" => String::new(),
+        source => format!(" ON SOURCE {}", quote_name(source)),
+    };
+    let query = [
+        ("user", grant.user.as_str()),
+        ("role", &grant.role),
+        ("source", &grant.source),
+    ];
+    let action = Action {
+        label: "Revoke",
+        title: "Revoke the role",
+        effect: &format!(
+            "{} stops being {}.",
+            grant.user,
+            describe_role(&grant.role, &grant.source)
+        ),
+        path: &ui::href("/users/revoke", &query),
+        sql: &format!(
+            "REVOKE {}{scope} FROM {};",
+            grant.role,
+            quote_name(&grant.user)
+        ),
+        is_destructive: true,
+        ..Action::default()
+    };
+    action.render(cx)
+}

@@ -1,0 +1,116 @@
+//! The processes of the cluster: workers and coordinators.
+
+use holdfast_client::v1;
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::layout::Section;
+use crate::reply::Reply;
+use crate::ui::{self, Filter, Tone};
+
+pub(super) async fn list(cx: Context) -> Reply {
+    let status = cx.api.cluster_status().await?;
+    let menus = [
+        Filter::new(
+            "state",
+            "Any state",
+            ["connected", "disconnected", "missing"],
+        ),
+        Filter::new(
+            "locality",
+            "Any locality",
+            status.workers.iter().map(|it| it.locality.as_str()),
+        ),
+    ];
+    let is_match = |worker: &&v1::Worker| {
+        let fields = [
+            ("state", worker_state(worker).1),
+            ("locality", &worker.locality),
+        ];
+        ui::matches(&cx, &fields, &[&worker.id, &worker.version])
+    };
+    let workers: Vec<&v1::Worker> = status.workers.iter().filter(is_match).collect();
+    let (workers, pager) = ui::paged(&cx, &workers);
+    let rows = html! {
+        @for worker in workers {
+            @let (tone, label) = worker_state(worker);
+            tr {
+                td.wrap { (worker.id) }
+                td { (state(&cx, tone, label, &worker.missing_since)) }
+                td.wide-only { (ui::text(&worker.locality)) }
+                td.num { (worker.leases) " of " (worker.slots) }
+                td.num.wide-only { (worker.version) }
+            }
+        }
+    };
+    let columns = [
+        "Worker",
+        "State",
+        "Locality|wide-only",
+        "Slots in use|num",
+        "Release|num wide-only",
+    ];
+    let subtitle =
+        html! { "Workers copy the data. Coordinators plan the work, and keep its state." };
+    let content = html! {
+        (ui::heading("Workers", subtitle, html! {}))
+        (ui::filters(&cx, "Search workers", &menus))
+        (ui::live("workers", html! {
+            @if status.leader == 0 {
+                (ui::callout(Tone::Bad, "No coordinator leads", html! {
+                    "No job makes progress until more than half of them reach each other."
+                }))
+            }
+            div.card { (ui::list("Workers", &columns, rows)) }
+            (pager)
+            div.card id="coordinators" { (coordinators(&cx, &status)) }
+        }))
+        (ui::equivalent("SHOW WORKERS; SHOW COORDINATORS;", "holdfast status"))
+    };
+    Ok(cx.page(Section::Workers, "Workers", content))
+}
+
+fn worker_state(worker: &v1::Worker) -> (Tone, &'static str) {
+    match (worker.missing_since.is_empty(), worker.connected) {
+        (false, _) => (Tone::Bad, "missing"),
+        (true, false) => (Tone::Warn, "disconnected"),
+        (true, true) => (Tone::Ok, "connected"),
+    }
+}
+
+fn coordinator_state(coordinator: &v1::Coordinator) -> (Tone, &'static str) {
+    match coordinator {
+        it if !it.silent_since.is_empty() => (Tone::Bad, "no answer"),
+        it if it.storage_full => (Tone::Bad, "disk nearly full"),
+        it if it.version.is_empty() => (Tone::Neutral, "no answer yet"),
+        it if it.catching_up || !it.voter => (Tone::Warn, "catching up"),
+        it if it.leader => (Tone::Ok, "leader"),
+        _ => (Tone::Ok, "follower"),
+    }
+}
+
+fn state(cx: &Context, tone: Tone, label: &str, since: &str) -> Markup {
+    html! {
+        (ui::status(tone, &ui::sentence(label)))
+        @if !since.is_empty() { small { "since " (cx.time(since)) } }
+    }
+}
+
+fn coordinators(cx: &Context, status: &v1::ClusterStatusResponse) -> Markup {
+    let rows = html! {
+        @for coordinator in &status.coordinators {
+            @let (tone, label) = coordinator_state(coordinator);
+            tr {
+                td { (coordinator.node) }
+                td { (state(cx, tone, label, &coordinator.silent_since)) }
+                td.wrap { (coordinator.address) }
+                td.num.wide-only { (ui::text(&coordinator.version)) }
+            }
+        }
+    };
+    ui::table(
+        "Coordinators",
+        &["Coordinator", "State", "Address", "Release|num wide-only"],
+        rows,
+    )
+}

@@ -1,0 +1,15 @@
+//! The components that pages share. `maud` escapes every value, so users' text stays text.
+
+mod blocks;
+mod forms;
+mod links;
+mod lists;
+mod values;
+
+pub(crate) use blocks::{callout, card, empty, facts, fault, heading, list, live, table};
+pub(crate) use forms::{Action, checkbox, command, copyable, equivalent, field, select};
+pub(crate) use links::{href, job_link, segment, source_link};
+pub(crate) use lists::{Filter, filters, matches, paged};
+pub(crate) use values::{
+    Tone, count, distance, duration, meter, nothing, sentence, size, status, text,
+};

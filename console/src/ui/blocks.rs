@@ -1,0 +1,84 @@
+//! The blocks that a page consists of.
+
+use holdfast_types::Fault;
+use maud::{Markup, html};
+
+use super::{Tone, sentence};
+
+/// The top of a page: its title, a line below it, and its buttons.
+pub(crate) fn heading(title: &str, subtitle: Markup, actions: Markup) -> Markup {
+    html! {
+        div.heading {
+            div { h1 { (title) } div.subtitle { (subtitle) } }
+            div.actions { (actions) }
+        }
+    }
+}
+
+/// A titled box. Tables and facts reach to its edges; put other content into a `div.pad`.
+pub(crate) fn card(title: &str, content: Markup) -> Markup {
+    html! { section.card { h2 { (title) } (content) } }
+}
+
+/// A table of `tr` rows. `label` names it for screen readers.
+///
+/// A column's title may end with its cells' classes, as in `Size|num wide-only`. The class `unseen`
+/// keeps the title for screen readers only.
+pub(crate) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
+    html! {
+        div.table role="group" aria-label=(label) tabindex="0" {
+            table {
+                thead { tr {
+                    @for column in columns {
+                        @let (title, class) = column.split_once('|').unwrap_or((*column, ""));
+                        th scope="col" class=(class) { span { (title) } }
+                    }
+                } }
+                tbody { (rows) }
+            }
+        }
+    }
+}
+
+/// A table whose rows are the result of a search, and may be none.
+pub(crate) fn list(label: &str, columns: &[&str], rows: Markup) -> Markup {
+    match rows.0.is_empty() {
+        true => empty(
+            &format!("No {}", label.to_lowercase()),
+            html! { "None exists, or none matches the search." },
+        ),
+        false => table(label, columns, rows),
+    }
+}
+
+/// Names with their values. Empty values are left out.
+pub(crate) fn facts<'a>(pairs: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
+    html! {
+        dl.facts {
+            @for (name, value) in pairs {
+                @if !value.0.is_empty() { div { dt { (name) } dd { (value) } } }
+            }
+        }
+    }
+}
+
+/// Takes the place of a list without entries, and says what to do.
+pub(crate) fn empty(title: &str, advice: Markup) -> Markup {
+    html! { div.empty { strong { (title) } div { (advice) } } }
+}
+
+/// A message that stands out.
+pub(crate) fn callout(tone: Tone, title: &str, detail: Markup) -> Markup {
+    html! { div class={ "callout " (tone.class()) } { strong { (title) } div { (detail) } } }
+}
+
+/// An error with its hint.
+pub(crate) fn fault(fault: &Fault) -> Markup {
+    let hint = sentence(fault.hint.as_deref().unwrap_or_default());
+    html! { div role="alert" { (callout(Tone::Bad, &sentence(&fault.message), html! { (hint) })) } }
+}
+
+/// A region that the script keeps current. `id` is unique on its page.
+pub(crate) fn live(id: &str, content: Markup) -> Markup {
+    html! { div.stack id=(id) data-live { (content) } }
+}

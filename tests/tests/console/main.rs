@@ -1,0 +1,7 @@
+//! The web console of a real process, over HTTP and in a browser.
+
+mod browser;
+mod fixture;
+mod guards;
+mod pages;
+mod sessions;
