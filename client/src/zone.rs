@@ -48,7 +48,7 @@ impl Zone {
     /// Formats a time in this zone with a `strftime` pattern.
     #[must_use]
     pub fn format(&self, time: Timestamp, pattern: &str) -> String {
-        let time = calendar(time).to_zoned(self.0.clone());
+        let time = calendar(time).to_zoned_datetime(self.0.clone());
         time.strftime(pattern).to_string()
     }
 
