@@ -23,8 +23,9 @@ pub(crate) fn read_ring(given: Option<v1::EncryptionKeys>) -> Result<KeyRing, Fa
     let given = given.unwrap_or_default();
     if given.schedule != 0 {
         let message = "a schedule's keys can only restore or show a backup";
-        return Err(Fault::new(ErrorCode::InvalidArgument, message)
-            .hint("give a passphrase or a KMS key"));
+        return Err(
+            Fault::new(ErrorCode::InvalidArgument, message).hint("give a passphrase or a KMS key")
+        );
     }
     let kms: Vec<Secret> = given.kms.into_iter().map(Secret::new).collect();
     KeyRing::read(Some(Secret::new(given.passphrase)), &kms, &given.kdf)

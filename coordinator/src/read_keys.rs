@@ -50,8 +50,9 @@ impl ReadKeys {
         // Another source may use the same key. Its backups must stay closed to this source's admin.
         if schedule.template.collection != collection.to_string() {
             let message = format!("schedule {id} does not write to {collection}");
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message)
-                .hint("a schedule's keys work only in its collection: give a passphrase or KMS key"));
+            return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(
+                "a schedule's keys work only in its collection: give a passphrase or KMS key",
+            ));
         }
         let current = read_ring(open_keys(core, schedule.template.keys.as_ref())?)?;
         // Only the incremental schedule of a pair has former keys.

@@ -154,7 +154,10 @@ fn install_node(root: &Path) -> Result<()> {
     if !succeeds(root, "npm --version") {
         install_one(root, "Node.js", "/usr/bin/npm", "npm")?;
     }
-    match succeeds(root, "node -e process.exit(+(parseInt(process.versions.node)<20))") {
+    match succeeds(
+        root,
+        "node -e process.exit(+(parseInt(process.versions.node)<20))",
+    ) {
         true => Ok(()),
         false => Err("the tests need Node.js 20 or newer: install it".into()),
     }

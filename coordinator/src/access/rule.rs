@@ -265,7 +265,9 @@ impl Rule {
         if let Some(id) = self.keys_of {
             let source = ledger.schedule(id).map(|it| it.template.source.as_str());
             if !rights.has(Role::Admin, source) {
-                return Err(rights.denied("the role admin on the schedule's source, to use its keys"));
+                return Err(
+                    rights.denied("the role admin on the schedule's source, to use its keys")
+                );
             }
         }
         // Moving a schedule that removes backups would remove them in the new place.

@@ -89,7 +89,9 @@ fn add_records(chain: &mut v1::Chain, layers: &[&LayerRecord]) {
     chain.source = first.source.to_string();
     chain.target = Some(wire_target(&first.target));
     // A compaction has the id of the last layer that it replaces. That layer comes later, and wins.
-    let by_id = layers.iter().map(|layer| (BackupId::of(&layer.path).to_string(), *layer));
+    let by_id = layers
+        .iter()
+        .map(|layer| (BackupId::of(&layer.path).to_string(), *layer));
     let by_id: BTreeMap<String, &LayerRecord> = by_id.collect();
     for backup in &mut chain.backups {
         backup.recorded = by_id.get(&backup.id).map(|layer| v1::RecordedBackup {
@@ -148,6 +150,7 @@ async fn backups(
             end: show(end),
             revision_start: since.map(show).unwrap_or_default(),
             options: manifest(with_options).map(options_of).unwrap_or_default(),
+            recorded: None,
         })
     });
     let mut found: Vec<v1::Backup> = views.buffered(READ_AHEAD).try_collect().await?;

@@ -30,13 +30,20 @@ fn only_an_admin_of_its_source_uses_a_schedules_keys_and_only_in_its_collection(
         };
         for into in [VAULT, ELSEWHERE] {
             let submitted = api.submit_backup(backup(into, keys("hush", 0))).await;
-            scene.job_in(submitted.expect("a job").job, "succeeded").await;
+            scene
+                .job_in(submitted.expect("a job").job, "succeeded")
+                .await;
         }
         let request = v1::CreateScheduleRequest {
             encryption: keys("hush", 0),
             ..schedule()
         };
-        let id = api.create_schedule(request).await.expect("a schedule").schedules[0].id;
+        let id = api
+            .create_schedule(request)
+            .await
+            .expect("a schedule")
+            .schedules[0]
+            .id;
         let show = |collection: &str, encryption| v1::ShowBackupRequest {
             collection: collection.to_owned(),
             encryption,
