@@ -1,0 +1,169 @@
+//! The first page: whether every source is protected, and what runs now.
+
+use axum::Router;
+use axum::routing::get;
+use holdfast_client::{Health, SourceState, SourceStatus, is_terminal, v1};
+use holdfast_types::{Millis, Role};
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::layout::Section;
+use crate::pages::jobs;
+use crate::reply::Reply;
+use crate::source::status;
+use crate::ui::{self, Tone};
+
+/// The running jobs that are shown. The list of jobs has the others.
+const MAX_JOBS: usize = 20;
+
+pub(crate) fn routes() -> Router {
+    Router::new().route("/", get(show))
+}
+
+async fn show(cx: Context) -> Reply {
+    let health = Health::ask(cx.api.as_ref(), v1::ListJobsRequest::default()).await?;
+    let found = health.by_source(cx.now);
+    let is_complete = health.status.leader != 0 && health.unanswered.is_empty();
+    let (rows, pager) = ui::paged(&cx, &found.sources);
+    let content = html! {
+        (ui::heading("Overview", summary(&found.sources, is_complete), html! {}))
+        @for problem in &found.cluster { (status::callout(&cx, "", problem)) }
+        @if !rows.is_empty() {
+            section.card.sources { h2 { "Sources" } (sources(&cx, rows)) (pager) }
+        } @else if is_complete {
+            (ui::card("Sources", no_sources(&cx)))
+        }
+        @if let Some(jobs) = &health.jobs {
+            (ui::card("Running now", running(&cx, jobs, &found.sources)))
+        }
+    };
+    Ok(cx.page(Section::Overview, "Overview", ui::live("overview", content)))
+}
+
+/// The state of all sources in one line.
+fn summary(sources: &[SourceStatus], is_complete: bool) -> Markup {
+    let protected = sources
+        .iter()
+        .filter(|it| it.state == SourceState::Protected);
+    let Some(worst) = sources.first().filter(|_| is_complete) else {
+        return match is_complete {
+            true => html! { "Nothing is backed up yet" },
+            false => ui::status(Tone::Bad, "The state of the backups is unknown"),
+        };
+    };
+    let text = match (protected.count(), sources.len()) {
+        (1, 1) => "Your source is protected".to_owned(),
+        (_, 1) => "Your source needs a look".to_owned(),
+        (count, all) if count == all => format!("All {all} sources are protected"),
+        (count, all) if count + 1 == all => format!("1 of {all} sources needs a look"),
+        (count, all) => format!("{} of {all} sources need a look", all - count),
+    };
+    ui::status(status::tone(worst.state), &text)
+}
+
+fn sources(cx: &Context, sources: &[SourceStatus]) -> Markup {
+    let columns = [
+        "Source",
+        "State",
+        "Protected until|wide-only",
+        "Would be lost",
+        "Restore test|wide-only",
+        "Next backup|wide-only",
+        "Actions|unseen wide-only",
+    ];
+    let rows = html! {
+        @for source in sources {
+            @let name = source.name.as_str();
+            @let advice = status::advice(cx, source);
+            tr.has-advice[advice.is_some()] id={ "source-" (name) } {
+                td.name { (ui::source_link(name)) (status::parts(source)) }
+                td.nowrap { (status::state(source.state)) }
+                td.nowrap.wide-only { (cx.time(source.protected_until)) }
+                td.nowrap { (status::exposure(source)) }
+                td.nowrap.wide-only { (status::restore_test(cx, source)) }
+                td.nowrap.wide-only { (cx.relative(source.next_run)) }
+                td.num.wide-only {
+                    @if source.protected_until.is_some() && cx.may(Role::Restorer, name) {
+                        a.button.small href={ "/sources/" (ui::segment(name)) }
+                            aria-label={ "Restore from " (name) } { "Restore" }
+                    }
+                }
+            }
+            @if let Some(advice) = advice {
+                tr.advice id={ "advice-" (name) } { td colspan="7" { (advice) } }
+            }
+        }
+    };
+    ui::table("Sources", &columns, rows)
+}
+
+/// The empty state of a list of sources.
+pub(crate) fn no_sources(cx: &Context) -> Markup {
+    if !cx.is_admin() {
+        let advice =
+            html! { "Ask an admin of the cluster to add one, or to give you a role on one." };
+        return ui::empty("You see no sources", advice);
+    }
+    let advice = html! {
+        p { "A source is a server, or several that are backed up together. Add your first one:" }
+        (ui::equivalent("", ADD_SOURCE))
+    };
+    ui::empty("No sources yet", advice)
+}
+
+const ADD_SOURCE: &str =
+    "holdfast source add shop --member main=postgres://backup@db1.example/postgres";
+
+fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
+    let jobs: Vec<&v1::Job> = all.iter().filter(|job| !is_terminal(&job.state)).collect();
+    if jobs.is_empty() {
+        let next = sources
+            .iter()
+            .filter_map(|it| Some((it.next_run?, &it.name)));
+        let advice = html! {
+            @if let Some((time, name)) = next.min() {
+                "The next backup, of " (name) ", is due " (cx.relative(time)) ". "
+            }
+            a href="/jobs" { "See earlier jobs" }
+        };
+        return ui::empty("Nothing is running", advice);
+    }
+    let columns = [
+        "Job",
+        "Source",
+        "State|wide-only",
+        "Progress",
+        "Rate|num wide-only",
+        "Time left|num",
+    ];
+    let rows = html! {
+        @for job in jobs.iter().take(MAX_JOBS) {
+            @let is_moving = job.state == "running" && job.rate > 0.0;
+            tr id={ "job-" (job.id) } {
+                td.nowrap {
+                    a href={ "/jobs/" (job.id) } title=(job.description) {
+                        (ui::sentence(&job.kind.to_lowercase())) span.wide-only { " " (job.id) }
+                    }
+                }
+                td { (ui::source_link(&job.source)) }
+                td.wide-only {
+                    (jobs::state(job))
+                    @if let Some(reason) = job.waiting.first() { div.muted { (reason) } }
+                }
+                td { (jobs::progress(job)) }
+                td.num.wide-only {
+                    @if is_moving { (ui::size(job.rate as u64)) "/s" } @else { (ui::nothing()) }
+                }
+                td.num {
+                    @if is_moving && job.eta_seconds >= 0.0 {
+                        (ui::duration(Millis((job.eta_seconds * 1000.0) as u64)))
+                    } @else { (ui::nothing()) }
+                }
+            }
+        }
+    };
+    html! {
+        (ui::table("Running jobs", &columns, rows))
+        @if jobs.len() > MAX_JOBS { p.pad { a href="/jobs" { "See all jobs" } } }
+    }
+}

@@ -1,0 +1,215 @@
+//! Lists a source's collections and opens their chains, with the access data of the form.
+
+use futures::future::join_all;
+use holdfast_client::v1;
+use holdfast_types::{Digest, ErrorCode, Fault, Role};
+
+use super::tracks::{Track, TrackChain};
+use crate::context::Context;
+use crate::source;
+
+/// The backups of one source.
+pub(super) struct SourceBackups {
+    pub(super) source: v1::Source,
+    pub(super) tracks: Vec<Track>,
+    /// The errors of the collections that could not be listed.
+    pub(super) errors: Vec<Fault>,
+    schedules: Vec<v1::Schedule>,
+}
+
+impl SourceBackups {
+    /// Lists the collection that the form names, or else all that the cluster knows.
+    pub(super) async fn load(cx: &Context, name: &str) -> Result<Self, Fault> {
+        let (sources, schedules) =
+            tokio::try_join!(cx.api.list_sources(), cx.api.list_schedules())?;
+        let source = source::find(&sources.sources, name)?.clone();
+        let mut schedules = schedules.schedules;
+        schedules.retain(|schedule| schedule.source == name);
+        let collections = match typed_stores(cx) {
+            Some(stores) => vec![stores],
+            None => known_collections(&source, &schedules),
+        };
+        let listings: Vec<_> = collections.iter().map(|it| list(cx, name, it)).collect();
+        let (mut tracks, mut errors) = (Vec::new(), Vec::new());
+        for listing in join_all(listings).await {
+            match listing {
+                Ok(listed) => tracks.extend(listed),
+                Err(fault) => errors.push(fault),
+            }
+        }
+        Ok(Self {
+            source,
+            tracks,
+            errors,
+            schedules,
+        })
+    }
+
+    /// Returns the track that the form or a link names. The default is the newest one of the whole
+    /// source.
+    pub(super) fn selected(&self, cx: &Context) -> Option<&Track> {
+        self.tracks.iter().max_by_key(|track| {
+            let mut chains = track.chains.iter();
+            (
+                track_key(track) == cx.param("track"),
+                chains.any(|chain| chain.listed.subdir == cx.param("subdir")),
+                (track.stores.first()).is_some_and(|store| store == cx.param("from")),
+                (track.is_whole(), track.target.is_some(), track.end()),
+            )
+        })
+    }
+
+    /// Returns the schedules that write to a track.
+    pub(super) fn schedules_of<'a>(
+        &'a self,
+        track: &'a Track,
+    ) -> impl Iterator<Item = &'a v1::Schedule> {
+        self.schedules.iter().filter(move |schedule| {
+            let target = schedule.target.clone().unwrap_or_default();
+            track.stores.first() == Some(&schedule.into)
+                && track.target.as_ref().is_none_or(|own| *own == target)
+        })
+    }
+
+    /// Returns the schedule whose stored keys the caller may try on a track, or 0.
+    pub(super) fn key_schedule(&self, cx: &Context, track: &Track) -> u64 {
+        let found = self.schedules_of(track).find(|it| it.keys.is_some());
+        let found = found.filter(|_| cx.may(Role::Admin, &self.source.name));
+        found.map_or(0, |schedule| schedule.id)
+    }
+
+    /// Reads the layers of a chain.
+    pub(super) async fn show(
+        &self,
+        cx: &Context,
+        track: &Track,
+        chain: &TrackChain,
+    ) -> Result<v1::ShowBackupResponse, Fault> {
+        let encryption = match (
+            chain.listed.encrypted,
+            keys(cx, self.key_schedule(cx, track)),
+        ) {
+            (false, _) => None,
+            (true, None) => {
+                let fault = Fault::new(ErrorCode::FailedPrecondition, "this backup is encrypted");
+                return Err(fault.hint("enter its passphrase or KMS key below"));
+            }
+            (true, keys) => keys,
+        };
+        let (collection, more_collections) = first_and_others(&track.stores);
+        let request = v1::ShowBackupRequest {
+            collection,
+            more_collections,
+            subdir: chain.listed.subdir.clone(),
+            encryption,
+            ..v1::ShowBackupRequest::default()
+        };
+        cx.api.show_backup(request).await
+    }
+}
+
+/// The collections with backups of a source, and those of its schedules. A new cluster has no
+/// record of the backups that its schedules' collections already hold.
+fn known_collections(source: &v1::Source, schedules: &[v1::Schedule]) -> Vec<Vec<String>> {
+    let mut all: Vec<Vec<String>> = source
+        .collections
+        .iter()
+        .map(|it| it.stores.clone())
+        .collect();
+    for schedule in schedules {
+        if all
+            .iter()
+            .all(|stores| stores.first() != Some(&schedule.into))
+        {
+            let stores = std::iter::once(&schedule.into).chain(schedule.locality_stores.values());
+            all.push(stores.cloned().collect());
+        }
+    }
+    all
+}
+
+async fn list(cx: &Context, source: &str, stores: &[String]) -> Result<Vec<Track>, Fault> {
+    let (collection, _) = first_and_others(stores);
+    let request = |revisions| v1::ListBackupsRequest {
+        collection: collection.clone(),
+        backups: true,
+        revisions,
+        options: false,
+    };
+    let listing = async {
+        let chains = cx.api.list_backups(request(false)).await?.chains;
+        // Only the manifests have the history of another cluster's backups, and they are slow.
+        match chains
+            .iter()
+            .any(|it| it.source.is_empty() && !it.encrypted)
+        {
+            true => Ok(cx.api.list_backups(request(true)).await?.chains),
+            false => Ok::<_, Fault>(chains),
+        }
+    };
+    let chains = listing.await.map_err(|fault| {
+        fault.context(format_args!("cannot list {}", without_secrets(&collection)))
+    })?;
+    Ok(Track::group(source, stores, chains))
+}
+
+/// Identifies a track in forms and addresses.
+pub(super) fn track_key(track: &Track) -> String {
+    let store = track.stores.first().map_or("", |it| without_secrets(it));
+    let digest = Digest::of(format!("{store} {:?}", track.target).as_bytes());
+    digest.to_string().chars().take(12).collect()
+}
+
+/// The stores that the reader has typed, with their credentials.
+pub(super) fn typed_stores(cx: &Context) -> Option<Vec<String>> {
+    let lines = cx.param("stores").lines().map(str::trim);
+    let stores: Vec<String> = lines
+        .filter(|it| !it.is_empty())
+        .map(str::to_owned)
+        .collect();
+    (!stores.is_empty()).then_some(stores)
+}
+
+/// The keys that the reader has typed, or else those of `schedule` if that is not 0.
+pub(super) fn keys(cx: &Context, schedule: u64) -> Option<v1::EncryptionKeys> {
+    let mut keys = v1::EncryptionKeys::default();
+    match (cx.raw_param("passphrase"), cx.param("kms")) {
+        ("", "") if schedule == 0 => return None,
+        ("", "") => keys.schedule = schedule,
+        ("", kms) => keys.kms = vec![kms.to_owned()],
+        (passphrase, _) => keys.passphrase = passphrase.to_owned(),
+    }
+    Some(keys)
+}
+
+pub(super) fn first_and_others(stores: &[String]) -> (String, Vec<String>) {
+    let mut stores = stores.iter().cloned();
+    (stores.next().unwrap_or_default(), stores.collect())
+}
+
+/// Returns a URI without its parameters. A mistyped one may have credentials in its path.
+pub(super) fn without_secrets(uri: &str) -> &str {
+    let address = uri.split('?').next().unwrap_or_default();
+    match address.contains(['@', '&']) && !address.starts_with("file:") {
+        true => "URI",
+        false => address,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_typed_uri_is_shown_without_credentials() {
+        for (uri, shown) in [
+            ("s3://b/p?AWS_SECRET_ACCESS_KEY=hush", "s3://b/p"),
+            ("s3://key:hush@b/p", "URI"),
+            ("s3://b/p&AWS_SECRET_ACCESS_KEY=hush", "URI"),
+            ("file:///a@b", "file:///a@b"),
+            ("external://vault/shop", "external://vault/shop"),
+        ] {
+            assert_eq!(without_secrets(uri), shown);
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! The controls of the restore form. The script fills the regions between them.
+
+use holdfast_client::v1;
+use holdfast_types::{Role, SourceKind};
+use maud::{Markup, html};
+
+use super::request::SWITCHES;
+use super::timeline::RANGES;
+use crate::context::Context;
+use crate::ui;
+
+/// The instants that take one click.
+const QUICK_TIMES: [&str; 3] = ["1 minute ago", "10 minutes ago", "1 hour ago"];
+
+/// Returns whether a source has schemas, definitions and dry runs, as PostgreSQL does.
+pub(super) fn has_definitions(source: &v1::Source) -> bool {
+    let kind = source.kind.parse::<SourceKind>();
+    kind.is_ok_and(|kind| kind.descriptor().has_definitions)
+}
+
+pub(super) fn hidden(name: &str, value: &str) -> Markup {
+    html! { input type="hidden" name=(name) value=(value); }
+}
+
+/// The form that restores `source`. `sources` are all that the caller sees.
+pub(crate) fn form(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
+    let name = source.name.as_str();
+    if !cx.may(Role::Restorer, name) && !cx.may(Role::Operator, name) {
+        let advice = html! { "Ask an admin for the role restorer or operator on " (name) "." };
+        return ui::card(
+            "Timeline",
+            ui::empty("Your role cannot look into backups", advice),
+        );
+    }
+    // A link may name a collection that the cluster does not know for this source.
+    let from = cx.param("from");
+    let is_known =
+        (source.collections.iter()).any(|it| it.stores.iter().any(|store| store == from));
+    let stores = if is_known { "" } else { from };
+    html! {
+        div.no-script {
+            (ui::card("Timeline", ui::empty("Restoring in the console needs JavaScript", html! {
+                "Without it, use " code { "holdfast restore" } " or SQL."
+            })))
+        }
+        form.stack.needs-script id="restore" method="post" autocomplete="off"
+            action={ "/sources/" (ui::segment(name)) } data-keep {
+            (cx.csrf())
+            (when(cx, stores))
+            div.restore-steps id="steps" {
+                (what(cx, source))
+                (how(cx, source, sources))
+            }
+        }
+    }
+}
+
+fn when(cx: &Context, stores: &str) -> Markup {
+    html! {
+        section.card {
+            div.step-title {
+                h2 { span.step aria-hidden="true" { "1" } "Choose a time" }
+                div.segments role="radiogroup" aria-label="Period shown" {
+                    @for (value, label, _) in RANGES {
+                        label {
+                            input type="radio" name="range" value=(value)
+                                checked[value == cx.param("range")];
+                            (label)
+                        }
+                    }
+                }
+            }
+            div id="timeline" { p.pad.muted { "Reading the backups…" } }
+            div.times id="times" {
+                input type="text" id="time" spellcheck="false" placeholder="14:30, or 5 minutes ago"
+                    aria-label="Time to restore";
+                button.button type="button" data-at="" { "Newest backup" }
+                @for time in QUICK_TIMES { button.button type="button" data-at=(time) { (time) } }
+            }
+            div role="status" {
+                div id="instant" {
+                    @for name in ["at", "track", "from", "subdir"] { (hidden(name, cx.param(name))) }
+                }
+                div id="backup" {}
+                div id="failure" {}
+            }
+            div id="chains" {}
+            (access(stores))
+        }
+    }
+}
+
+/// The fields for secrets that the cluster does not have, or does not lend to the caller.
+fn access(stores: &str) -> Markup {
+    let uris = "Only if the cluster does not know the collection or its credentials. One store on \
+                each line, the default store first.";
+    html! {
+        details.more id="access" open[!stores.is_empty()] {
+            summary { "Keys and other collections" }
+            div.stack.pad {
+                div.fields {
+                    (ui::field("Passphrase", "", html! {
+                        input type="password" name="passphrase" autocomplete="off";
+                    }))
+                    (ui::field("Or the URI of a KMS key", "", html! {
+                        input type="password" name="kms" autocomplete="off";
+                    }))
+                }
+                (ui::field("Collection", uris, html! {
+                    textarea name="stores" rows="2" spellcheck="false" { (stores) }
+                }))
+                div { button.button type="button" data-reload { "Read the backups" } }
+            }
+        }
+    }
+}
+
+fn what(cx: &Context, source: &v1::Source) -> Markup {
+    let members = source
+        .members
+        .iter()
+        .map(|it| (it.name.as_str(), it.name.as_str()));
+    html! {
+        section.card {
+            div.step-title { h2 { span.step aria-hidden="true" { "2" } "Choose what to bring back" } }
+            div.filters.finder {
+                input type="search" name="q" placeholder="Find a table or database"
+                    aria-label="Find a table or database" aria-keyshortcuts="/";
+                @if source.members.len() > 1 {
+                    label {
+                        span.visually-hidden { "Server" }
+                        (ui::select("member", "", [("", "All servers")].into_iter().chain(members)))
+                    }
+                }
+            }
+            div id="objects" { (hidden("object", cx.raw_param("object"))) }
+        }
+    }
+}
+
+fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
+    let fits = |it: &&v1::Source| it.kind == source.kind && cx.may(Role::Restorer, &it.name);
+    let others = sources
+        .iter()
+        .filter(|it| it.name != source.name)
+        .filter(fits);
+    let targets = std::iter::once(source).chain(others);
+    let targets = targets.map(|it| (it.name.as_str(), it.name.as_str()));
+    let is_rich = has_definitions(source);
+    html! {
+        section.card id="how" {
+            div.step-title { h2 { span.step aria-hidden="true" { "3" } "Check and restore" } }
+            div.pad.naming hidden data-for=(if is_rich { "table database" } else { "database" }) {
+                (ui::field("Restore under the name", "", html! {
+                    input type="text" name="new_name" spellcheck="false";
+                }))
+            }
+            div id="plan" {}
+            details.more hidden data-for="table database source" {
+                summary { "More options" }
+                div.stack.pad {
+                    div.fields {
+                        (ui::field("Into the source", "", ui::select("into_source", &source.name, targets)))
+                        div hidden data-for="table" {
+                            (ui::field("Into the database", "", html! {
+                                input type="text" name="into_db" placeholder="Its own" spellcheck="false";
+                            }))
+                        }
+                    }
+                    @if is_rich {
+                        div {
+                            @for switch in &SWITCHES {
+                                @let scope = if switch.is_for_tables { "table" } else { "table database source" };
+                                div data-for=(scope) { (ui::checkbox(switch.flag, switch.label, false)) }
+                            }
+                        }
+                    }
+                }
+            }
+            template id="no-plan" {
+                div id="plan" {
+                    (ui::empty("Nothing is chosen yet", html! {
+                        "Choose a table or database to see what a restore would do. "
+                        "A restore never changes existing data."
+                    }))
+                }
+            }
+        }
+    }
+}

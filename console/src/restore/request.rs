@@ -1,0 +1,284 @@
+//! Builds a restore request from the form, and spells it as SQL and as a command.
+
+use holdfast_client::{quote_name, quote_text, v1};
+use holdfast_types::{ErrorCode, Fault};
+
+use super::backups::{first_and_others, keys, typed_stores, without_secrets};
+use super::objects::Object;
+use crate::context::Context;
+use crate::ui;
+
+type Request = v1::SubmitRestoreRequest;
+
+/// An option that gets a refused restore through.
+pub(super) struct Switch {
+    /// The flag of the command, and the name of the checkbox.
+    pub(super) flag: &'static str,
+    pub(super) label: &'static str,
+    pub(super) is_for_tables: bool,
+    sql: &'static str,
+    set: fn(&mut Request),
+    is_set: fn(&Request) -> bool,
+}
+
+pub(super) static SWITCHES: [Switch; 5] = [
+    Switch {
+        flag: "--skip-missing-foreign-keys",
+        label: "Skip foreign keys to missing tables",
+        is_for_tables: false,
+        sql: "skip_missing_foreign_keys",
+        set: |it| it.skip_missing_foreign_keys = true,
+        is_set: |it| it.skip_missing_foreign_keys,
+    },
+    Switch {
+        flag: "--skip-missing-sequences",
+        label: "Skip defaults that use missing sequences",
+        is_for_tables: true,
+        sql: "skip_missing_sequences",
+        set: |it| it.skip_missing_sequences = true,
+        is_set: |it| it.skip_missing_sequences,
+    },
+    Switch {
+        flag: "--skip-missing-sequence-owners",
+        label: "Restore sequences without their missing owners",
+        is_for_tables: true,
+        sql: "skip_missing_sequence_owners",
+        set: |it| it.skip_missing_sequence_owners = true,
+        is_set: |it| it.skip_missing_sequence_owners,
+    },
+    Switch {
+        flag: "--skip-missing-roles",
+        label: "Give objects of missing roles to the restoring role",
+        is_for_tables: false,
+        sql: "skip_missing_roles",
+        set: |it| it.skip_missing_roles = true,
+        is_set: |it| it.skip_missing_roles,
+    },
+    Switch {
+        flag: "--no-owner",
+        label: "Give all objects to the restoring role",
+        is_for_tables: false,
+        sql: "owners = false",
+        set: |it| it.owners = Some(false),
+        is_set: |it| it.owners == Some(false),
+    },
+];
+
+/// Reads the form of a source's page. A database gets no new name here.
+pub(super) fn read(cx: &Context, source: &str) -> Result<(Object, Request), Fault> {
+    let object = Object::parse(cx.raw_param("object"));
+    // Without these, the cluster would restore the newest backup of everything.
+    let Some(object) = object.filter(|_| cx.flag("chain") && cx.flag("as_of")) else {
+        let fault = Fault::new(ErrorCode::InvalidArgument, "the form is incomplete");
+        return Err(fault.hint("choose a time and an object"));
+    };
+    let listed = || cx.params("store").into_iter().map(str::to_owned).collect();
+    let (from, more_from) = first_and_others(&typed_stores(cx).unwrap_or_else(listed));
+    let text = |name: &str| cx.param(name).to_owned();
+    // Only an encrypted chain has this field.
+    let key_schedule = cx.param("key_schedule").parse().ok();
+    let mut request = Request {
+        from,
+        more_from,
+        subdir: text("chain"),
+        as_of: text("as_of"),
+        utc_offset: cx.zone.utc_offset(cx.param("as_of").parse().ok(), cx.now),
+        target: Some(object.target()),
+        into_source: if cx.flag("into_source") {
+            text("into_source")
+        } else {
+            source.to_owned()
+        },
+        members: cx
+            .flag("member")
+            .then(|| text("member"))
+            .into_iter()
+            .collect(),
+        encryption: key_schedule.and_then(|schedule| keys(cx, schedule)),
+        ..Request::default()
+    };
+    let is_table = matches!(object, Object::Table(_));
+    if is_table {
+        request.into_db = text("into_db");
+        request.new_table_name = text("new_name");
+        request.new_name_if_exists = request.new_table_name.is_empty();
+    }
+    for switch in SWITCHES
+        .iter()
+        .filter(|it| cx.flag(it.flag) && (is_table || !it.is_for_tables))
+    {
+        (switch.set)(&mut request);
+    }
+    Ok((object, request))
+}
+
+fn stores(request: &Request) -> impl Iterator<Item = &str> {
+    let all = std::iter::once(&request.from).chain(&request.more_from);
+    all.map(|uri| without_secrets(uri))
+}
+
+/// Returns whether [`sql`] and [`command`] leave out a secret that the reader must add.
+pub(super) fn has_secrets(request: &Request) -> bool {
+    let typed = std::iter::once(&request.from).chain(&request.more_from);
+    typed.zip(stores(request)).any(|(uri, shown)| uri != shown)
+        || (request.encryption.as_ref()).is_some_and(|keys| keys.schedule == 0)
+}
+
+/// The statement that makes the same request.
+pub(super) fn sql(object: &Object, request: &Request) -> String {
+    let mut target = match object {
+        Object::Source => String::new(),
+        Object::Database(name) => format!(" DATABASE {}", quote_name(name)),
+        Object::Table(name) => {
+            let parts: Vec<_> = name.splitn(3, '.').map(quote_name).collect();
+            format!(" TABLE {}", parts.join("."))
+        }
+    };
+    if !request.new_table_name.is_empty() {
+        target = format!("{target} AS {}", quote_name(&request.new_table_name));
+    }
+    let uris: Vec<_> = stores(request).map(quote_text).collect();
+    let collection = match uris.as_slice() {
+        [only] => only.clone(),
+        several => format!("({})", several.join(", ")),
+    };
+    let key = request.encryption.as_ref().map(|keys| match keys.schedule {
+        0 if keys.kms.is_empty() => ("encryption_passphrase", "PASSPHRASE".to_owned()),
+        0 => ("kms", "URI".to_owned()),
+        id => ("schedule_keys", id.to_string()),
+    });
+    let texts = [
+        ("into_db", request.into_db.clone()),
+        ("new_db_name", request.new_db_name.clone()),
+        ("members", request.members.join(", ")),
+    ];
+    let texts = texts
+        .into_iter()
+        .chain(key)
+        .filter(|(_, value)| !value.is_empty());
+    let mut options: Vec<String> = texts
+        .map(|(name, it)| format!("{name} = {}", quote_text(&it)))
+        .collect();
+    options.extend(
+        request
+            .new_name_if_exists
+            .then(|| "new_name_if_exists".to_owned()),
+    );
+    options.extend(switches(request).map(|switch| switch.sql.to_owned()));
+    let options = match options.is_empty() {
+        true => String::new(),
+        false => format!("\n  WITH {}", options.join(", ")),
+    };
+    format!(
+        "RESTORE{target}\n  FROM {} IN {collection}\n  AS OF SYSTEM TIME {} INTO SOURCE {}{options};",
+        quote_text(&request.subdir),
+        quote_text(&request.as_of),
+        quote_name(&request.into_source),
+    )
+}
+
+/// The command that makes the same request.
+pub(super) fn command(object: &Object, request: &Request) -> String {
+    let mut values: Vec<(&str, &str)> = match object {
+        Object::Source => Vec::new(),
+        Object::Database(name) => vec![("--database", name.as_str())],
+        Object::Table(name) => vec![("--table", name.as_str())],
+    };
+    values.extend(stores(request).map(|uri| ("--from", uri)));
+    values.extend([
+        ("--subdir", request.subdir.as_str()),
+        ("--as-of", request.as_of.as_str()),
+        ("--into-source", request.into_source.as_str()),
+        ("--into-db", request.into_db.as_str()),
+        ("--new-db-name", request.new_db_name.as_str()),
+        ("--new-table-name", request.new_table_name.as_str()),
+    ]);
+    values.extend(
+        request
+            .members
+            .iter()
+            .map(|member| ("--only", member.as_str())),
+    );
+    let mut words = vec!["restore".to_owned()];
+    for (flag, value) in values.into_iter().filter(|(_, value)| !value.is_empty()) {
+        // Apart from its flag, such a value would be taken for another flag.
+        match value.starts_with('-') {
+            true => words.push(format!("{flag}={value}")),
+            false => words.extend([flag.to_owned(), value.to_owned()]),
+        }
+    }
+    words.extend(switches(request).map(|switch| switch.flag.to_owned()));
+    if let Some(keys) = &request.encryption {
+        match keys.schedule {
+            0 if keys.kms.is_empty() => words.push("--passphrase".to_owned()),
+            0 => words.extend(["--kms-file".to_owned(), "FILE".to_owned()]),
+            id => words.extend(["--schedule-keys".to_owned(), id.to_string()]),
+        }
+    }
+    ui::command(words.iter().map(String::as_str))
+}
+
+fn switches(request: &Request) -> impl Iterator<Item = &'static Switch> {
+    SWITCHES
+        .iter()
+        .filter(move |switch| (switch.is_set)(request))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request() -> Request {
+        Request {
+            from: "external://vault/shop".to_owned(),
+            subdir: "2026/12/22-060000.00".to_owned(),
+            as_of: "2026-12-22T07:00:00Z".to_owned(),
+            into_source: "eu-1".to_owned(),
+            ..Request::default()
+        }
+    }
+
+    #[test]
+    fn names_stay_names_in_sql_and_in_the_shell() {
+        let object = Object::Table("shop.public.it's \"a\"; $(x).y".to_owned());
+        let request = Request {
+            new_table_name: "-old".to_owned(),
+            owners: Some(false),
+            ..request()
+        };
+        assert_eq!(
+            sql(&object, &request),
+            r#"RESTORE TABLE shop.public."it's ""a""; $(x).y" AS "-old"
+  FROM '2026/12/22-060000.00' IN 'external://vault/shop'
+  AS OF SYSTEM TIME '2026-12-22T07:00:00Z' INTO SOURCE "eu-1"
+  WITH owners = false;"#
+        );
+        let words = shlex::split(&command(&object, &request)).expect("a command");
+        assert_eq!(words[2..4], ["--table", object.name()]);
+        assert_eq!(words[12..], ["--new-table-name=-old", "--no-owner"]);
+        assert!(!has_secrets(&request));
+    }
+
+    #[test]
+    fn secrets_are_left_out() {
+        let request = Request {
+            more_from: vec!["s3://b/p?AWS_SECRET_ACCESS_KEY=hush".to_owned()],
+            encryption: Some(v1::EncryptionKeys {
+                passphrase: "hush".to_owned(),
+                ..v1::EncryptionKeys::default()
+            }),
+            ..request()
+        };
+        let (sql, command) = (
+            sql(&Object::Source, &request),
+            command(&Object::Source, &request),
+        );
+        assert!(
+            sql.contains("IN ('external://vault/shop', 's3://b/p')"),
+            "{sql}"
+        );
+        assert!(command.ends_with("--passphrase"), "{command}");
+        assert!(!sql.contains("hush") && !command.contains("hush"));
+        assert!(has_secrets(&request));
+    }
+}

@@ -1,0 +1,337 @@
+//! Draws the tracks of a source over time, and lists their chains and gaps.
+
+use holdfast_client::{Zone, v1};
+use holdfast_types::{AsOf, Millis, Timestamp};
+use maud::{Markup, html};
+
+use super::backups::{track_key, without_secrets};
+use super::tracks::{Gap, GapReason, Track, TrackChain};
+use crate::context::Context;
+use crate::ui;
+
+const MINUTE: u64 = 60;
+const HOUR: u64 = 3600;
+const DAY: u64 = 24 * HOUR;
+
+/// The periods that the reader can choose: value, label and seconds. 0 shows all backups.
+pub(super) const RANGES: [(&str, &str, u64); 5] = [
+    ("10m", "10 min", 10 * MINUTE),
+    ("1h", "1 h", HOUR),
+    ("24h", "24 h", DAY),
+    ("7d", "7 d", 7 * DAY),
+    ("", "All", 0),
+];
+/// The distances between the labels of the axis, in seconds.
+#[rustfmt::skip]
+const STEPS: [u64; 19] = [
+    2, 5, 10, 30, MINUTE, 2 * MINUTE, 5 * MINUTE, 10 * MINUTE, 30 * MINUTE, HOUR, 2 * HOUR, 4 * HOUR,
+    12 * HOUR, DAY, 2 * DAY, 7 * DAY, 30 * DAY, 90 * DAY, 365 * DAY,
+];
+const MAX_LABELS: u64 = 9;
+/// Marks that are closer than this percentage of the width are drawn as one.
+const RESOLUTION: f64 = 0.4;
+/// The percentage of the width that the caption of a chain needs.
+const CAPTION_WIDTH: f64 = 16.0;
+/// The chains and gaps that the table lists.
+const MAX_ROWS: usize = 100;
+
+/// The period that the timeline shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Period {
+    pub(super) from: Timestamp,
+    pub(super) to: Timestamp,
+}
+
+impl Period {
+    /// Chooses a period of the named range that contains `at`. It ends now if possible, or else at
+    /// `previous`, so that the picture stays still while the reader picks.
+    pub(super) fn choose(
+        range: &str,
+        previous: Option<Timestamp>,
+        [first, at, now]: [Timestamp; 3],
+    ) -> Self {
+        let named = RANGES.iter().find(|(value, ..)| *value == range);
+        let length = match named.map_or(0, |(.., seconds)| *seconds) {
+            0 => Millis(now.since(first).0.max(10_000) / 50 * 51),
+            seconds => Millis(seconds * 1000),
+        };
+        let fits = |to: &Timestamp| to.minus(length) <= at && at <= *to;
+        let to = [now].into_iter().chain(previous).find(fits);
+        let to = to.unwrap_or(at.plus(Millis(length.0 / 2)));
+        let from = to.minus(length);
+        Self { from, to }
+    }
+
+    /// The position of a time, as a percentage of the width.
+    fn percent(self, time: Timestamp) -> f64 {
+        let from = self.from.as_micros();
+        let offset = time.clamp(self.from, self.to).as_micros() - from;
+        offset as f64 * 100.0 / (self.to.as_micros() - from).max(1) as f64
+    }
+
+    fn x(self, time: Timestamp) -> String {
+        format!("{:.2}%", self.percent(time))
+    }
+
+    fn contains(self, time: Timestamp) -> bool {
+        (self.from..=self.to).contains(&time)
+    }
+
+    /// Keeps the times in the period that can be told apart. The last one always stays.
+    fn thin(self, mut times: Vec<Timestamp>) -> Vec<Timestamp> {
+        times.retain(|time| self.contains(*time));
+        times.sort_by(|a, b| b.cmp(a));
+        times.dedup_by(|next, kept| self.percent(*kept) - self.percent(*next) < RESOLUTION);
+        times.reverse();
+        times
+    }
+
+    /// A bar from one time to another, if any of it is in the period.
+    fn bar(self, class: &str, from: Timestamp, to: Timestamp, title: &str) -> Markup {
+        let width = self.percent(to) - self.percent(from);
+        html! {
+            @if width > 0.0 {
+                rect class=(class) x=(self.x(from)) y="10" width=(format!("{width:.2}%")) height="26" {
+                    title { (title) }
+                }
+            }
+        }
+    }
+
+    /// Returns round times in the reader's zone, with their labels.
+    fn labels(self, zone: &Zone) -> Vec<(Timestamp, String)> {
+        let seconds = self.to.since(self.from).0 / 1000;
+        let step = STEPS.into_iter().find(|step| seconds / step < MAX_LABELS);
+        let step = step.unwrap_or(seconds / MAX_LABELS);
+        let offset = |time| i64::from(zone.utc_offset(Some(AsOf::Time(time)), time));
+        let moved = |second: u64, by: i64| second.saturating_add_signed(by);
+        let time = |second: u64| Timestamp::from_millis(second * 1000);
+        let first = moved(self.from.as_millis() / 1000, offset(self.from)) / step;
+        let locals = (first..first + MAX_LABELS + 2).map(|number| number * step);
+        let times = locals.map(|local| {
+            // The offset may change within the period.
+            let guess = time(moved(local, -offset(self.from)));
+            let pattern = match local {
+                _ if step >= 90 * DAY => "%b %Y",
+                _ if local.is_multiple_of(DAY) => "%-d %b",
+                _ if step < MINUTE => "%H:%M:%S",
+                _ => "%H:%M",
+            };
+            let at = time(moved(local, -offset(guess)));
+            (at, zone.format(at, pattern))
+        });
+        let has_room = |(at, _): &(Timestamp, String)| (4.0..93.0).contains(&self.percent(*at));
+        times.filter(has_room).collect()
+    }
+}
+
+/// Draws all tracks. `cursor` is the instant that is chosen on the track `selected`.
+pub(super) fn draw(
+    cx: &Context,
+    tracks: &[Track],
+    selected: &Track,
+    cursor: Timestamp,
+    period: Period,
+) -> Markup {
+    let labels = period.labels(&cx.zone);
+    html! {
+        div.timeline id="timeline" data-from=(period.from.as_micros()) data-to=(period.to.as_micros())
+            data-time-zone=(cx.zone_name) {
+            svg.patterns aria-hidden="true" {
+                pattern id="hatch" width="6" height="6" patternUnits="userSpaceOnUse"
+                    patternTransform="rotate(45)" { line x1="1" x2="1" y1="0" y2="6" {} }
+            }
+            @for track in tracks {
+                (row(cx, track, std::ptr::eq(track, selected).then_some(cursor), period, &labels))
+            }
+            svg.axis aria-hidden="true" {
+                @for (time, label) in &labels { text x=(period.x(*time)) y="12" { (label) } }
+                @if period.to == cx.now { text.now x="100%" y="12" { "now" } }
+            }
+            ul.legend aria-hidden="true" {
+                li.history { "Any instant" }
+                li.full { "Full backup" }
+                li.layer { "Incremental" }
+                li.gap { "Gap" }
+                li.exposed { "Not backed up yet" }
+            }
+        }
+    }
+}
+
+fn row(
+    cx: &Context,
+    track: &Track,
+    cursor: Option<Timestamp>,
+    period: Period,
+    labels: &[(Timestamp, String)],
+) -> Markup {
+    let key = track_key(track);
+    let store = track.stores.first().map_or("", |it| without_secrets(it));
+    let windows = track.chains.iter().flat_map(|chain| &chain.windows);
+    let ends = period.thin(windows.map(|window| window.until.wall).collect());
+    let fulls = period.thin(track.chains.iter().map(|chain| chain.start).collect());
+    let mut history = track.history();
+    history.retain(|(from, to)| *from < period.to && period.from < *to);
+    // The script snaps to these, in microseconds.
+    let points: Vec<String> = ends.iter().map(|it| it.as_micros().to_string()).collect();
+    let span =
+        |(from, to): &(Timestamp, Timestamp)| format!("{}-{}", from.as_micros(), to.as_micros());
+    let spans: Vec<String> = history.iter().map(span).collect();
+    let (end, value) = (track.end(), cursor.unwrap_or(track.end()));
+    html! {
+        div.track.selected[cursor.is_some()] data-track=(key) {
+            div.track-name {
+                strong { (track.label()) } span.mono title=(store) { (store) }
+                @if track.chains.iter().any(|it| it.listed.encrypted) { span.tag { "encrypted" } }
+            }
+            div.slider id={ "track-" (key) } role="slider" tabindex="0"
+                aria-label={ "Time to restore: " (track.label()) " in " (store) }
+                aria-valuemin=(track.start().as_micros()) aria-valuemax=(end.as_micros())
+                aria-valuenow=(value.as_micros())
+                aria-valuetext=(cx.zone.format(value, "%-d %B %Y, %H:%M:%S"))
+                data-ends=(points.join(" ")) data-history=(spans.join(" ")) {
+                svg aria-hidden="true" {
+                    @for (time, _) in labels {
+                        line.grid x1=(period.x(*time)) x2=(period.x(*time)) y1="0" y2="100%" {}
+                    }
+                    @for gap in track.gaps() {
+                        @let class = if gap.reason == GapReason::NoHistory { "sparse" } else { "gap" };
+                        (period.bar(class, gap.from, gap.to, gap.reason.text()))
+                    }
+                    @for (from, to) in &history {
+                        (period.bar("history", *from, *to, "Any instant can be restored"))
+                    }
+                    (period.bar("exposed", end, cx.now, "Not backed up yet"))
+                    @for time in &ends {
+                        line.layer x1=(period.x(*time)) x2=(period.x(*time)) y1="22" y2="36" {}
+                    }
+                    @for time in &fulls {
+                        line.full x1=(period.x(*time)) x2=(period.x(*time)) y1="10" y2="36" {}
+                    }
+                    @for chain in &track.chains { (caption(cx, chain, period)) }
+                    svg.cursor x=(period.x(value)) {
+                        line y1="4" y2="42" {} circle cy="4" r="4" {}
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Says below a chain when it expires, if there is room.
+fn caption(cx: &Context, chain: &TrackChain, period: Period) -> Markup {
+    let width = period.percent(chain.end) - period.percent(chain.start);
+    html! {
+        @if width >= CAPTION_WIDTH {
+            svg.caption x=(period.x(chain.start)) width=(format!("{width:.2}%")) {
+                text x="1" y="52" { (expiry(cx, &chain.listed)) }
+            }
+        }
+    }
+}
+
+fn expiry(cx: &Context, chain: &v1::Chain) -> String {
+    match chain.expires.parse::<Timestamp>() {
+        Ok(time) if time <= cx.now => "Expires after the next backup".to_owned(),
+        Ok(time) => format!("Expires {}", ui::distance(time, cx.now)),
+        Err(_) => format!("Kept: {}", chain.kept),
+    }
+}
+
+/// Lists the chains and gaps of a track, newest first. `failed` has the failed backup jobs.
+pub(super) fn table(cx: &Context, track: &Track, failed: &[v1::Job]) -> Markup {
+    let gaps = track.gaps();
+    let chains = track.chains.iter().map(|it| (it.start, chain_row(cx, it)));
+    let of_gaps = gaps.iter().map(|gap| (gap.from, gap_row(cx, gap, failed)));
+    let mut rows: Vec<(Timestamp, Markup)> = chains.chain(of_gaps).collect();
+    rows.sort_by_key(|(from, _)| *from);
+    let body = html! { @for (_, row) in rows.iter().rev().take(MAX_ROWS) { (row) } };
+    let columns = ["Part", "From", "To", "Details"];
+    let plural = |count: usize| if count == 1 { "" } else { "s" };
+    let (chains, gaps) = (track.chains.len(), gaps.len());
+    html! {
+        details.more id="chains" {
+            summary { (chains) " chain" (plural(chains)) ", " (gaps) " gap" (plural(gaps)) }
+            (ui::table("Chains and gaps", &columns, body))
+            @if rows.len() > MAX_ROWS { p.pad.muted { "Only the newest " (MAX_ROWS) " are listed." } }
+        }
+    }
+}
+
+fn chain_row(cx: &Context, chain: &TrackChain) -> Markup {
+    html! {
+        tr {
+            td.nowrap { "Chain " span.mono.muted { (chain.listed.subdir) } }
+            td.nowrap { (cx.time(chain.start)) }
+            td.nowrap { (cx.time(chain.end)) }
+            td.nowrap {
+                @match chain.windows.len() { 1 => { "1 backup" } count => { (count) " backups" } }
+                @if let Some(bytes) = chain.bytes() { ", " (ui::size(bytes)) }
+                ". " (expiry(cx, &chain.listed))
+            }
+        }
+    }
+}
+
+fn gap_row(cx: &Context, gap: &Gap, failed: &[v1::Job]) -> Markup {
+    let is_inside = |time: Timestamp| gap.from < time && time <= gap.to;
+    let cause = failed
+        .iter()
+        .rfind(|job| job.created.parse().is_ok_and(is_inside));
+    html! {
+        tr {
+            td { (ui::status(ui::Tone::Neutral, "Gap")) }
+            td.nowrap { (cx.time(gap.from)) }
+            td.nowrap { (cx.time(gap.to)) }
+            td.reason {
+                (gap.reason.text())
+                @if let Some(job) = cause {
+                    ". Backup " (ui::job_link(job.id)) " failed"
+                    @if let Some(error) = &job.error { ": " (error.message) }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(text: &str) -> Timestamp {
+        format!("2026-10-{text}:00Z").parse().expect("a time")
+    }
+
+    #[test]
+    fn the_period_ends_now_unless_the_instant_is_further_back() {
+        let (first, now) = (at("20T00:00"), at("25T12:00"));
+        let choose =
+            |range, previous, instant| Period::choose(range, previous, [first, instant, now]);
+        let all = choose("", None, first);
+        assert!(all.from < first && all.to == now);
+        assert_eq!(choose("1h", None, at("25T11:30")).to, now);
+        let around = choose("1h", None, at("22T08:00"));
+        assert_eq!((around.from, around.to), (at("22T07:30"), at("22T08:30")));
+        assert_eq!(choose("1h", Some(around.to), at("22T07:40")), around);
+    }
+
+    #[test]
+    fn labels_are_round_in_the_readers_zone_when_the_clocks_change() {
+        let (from, to) = (at("22T12:00"), at("28T12:00"));
+        let labels = Period { from, to }.labels(&Zone::named("Europe/Berlin").expect("a zone"));
+        assert_eq!(labels[0], (at("22T22:00"), "23 Oct".to_owned()));
+        assert_eq!(labels[4], (at("26T23:00"), "27 Oct".to_owned()));
+    }
+
+    #[test]
+    fn thousands_of_backups_make_a_few_hundred_marks() {
+        let (from, to) = (at("01T00:00"), at("30T00:00"));
+        let times: Vec<_> = (0..8000)
+            .map(|it| from.plus(Millis(it * 300_000)))
+            .collect();
+        let marks = Period { from, to }.thin(times.clone());
+        assert!((200..=250).contains(&marks.len()), "{}", marks.len());
+        assert_eq!(marks.last(), times.last());
+    }
+}

@@ -1,0 +1,312 @@
+//! The instants that can be restored, and the gaps between them.
+
+use holdfast_client::v1;
+use holdfast_types::{AsOf, Hlc, Timestamp};
+
+use crate::source::status::some_of;
+
+/// Parses an instant of the protocol: a time, or an exact position.
+pub(super) fn instant(text: &str) -> Option<Hlc> {
+    text.parse::<AsOf>().ok()?.instant(Timestamp::MAX).ok()
+}
+
+/// The instants that one backup makes restorable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Window {
+    /// The exclusive start of its history. `None`: only `until` can be restored.
+    pub(super) after: Option<Hlc>,
+    pub(super) until: Hlc,
+}
+
+impl Window {
+    /// Parses an entry of `ShowBackupResponse.restorable`: `t` or `(t1, t2]`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (after, until) = match text.trim_matches(['(', ']']).split_once(", ") {
+            Some((after, until)) => (Some(instant(after)?), instant(until)?),
+            None => (None, instant(text)?),
+        };
+        Some(Self { after, until })
+    }
+
+    fn start(self) -> Timestamp {
+        self.after.unwrap_or(self.until).wall
+    }
+}
+
+/// Returns the latest restorable instant that is not after `at`. A later one might include the
+/// mistake that the restore is to undo.
+fn latest(windows: &[Window], at: Timestamp) -> Option<Hlc> {
+    let of_window = |window: &Window| match window.until.wall <= at {
+        true => Some(window.until),
+        false => (window.start() < at).then_some(Hlc::at(at)),
+    };
+    windows.iter().filter_map(of_window).max()
+}
+
+/// Returns the latest restorable instant that is not after `at`, or else the first one.
+pub(super) fn snap(windows: &[Window], at: Timestamp) -> Option<Hlc> {
+    latest(windows, at).or(windows.first().map(|window| window.until))
+}
+
+/// A listed chain with the windows of its backups.
+#[derive(Debug, Clone)]
+pub(super) struct TrackChain {
+    pub(super) listed: v1::Chain,
+    /// Oldest first, and never empty.
+    pub(super) windows: Vec<Window>,
+    pub(super) start: Timestamp,
+    pub(super) end: Timestamp,
+}
+
+impl TrackChain {
+    fn new(listed: v1::Chain) -> Option<Self> {
+        let mut windows: Vec<Window> = Vec::new();
+        for backup in &listed.backups {
+            let previous = windows.last().map(|window| window.until);
+            let (after, end) = match &backup.recorded {
+                Some(record) => (previous.filter(|_| record.revision_history), &record.end),
+                None => (instant(&backup.revision_start), &backup.end),
+            };
+            let until = instant(end)?;
+            let after = after.filter(|after| *after < until);
+            windows.push(Window { after, until });
+        }
+        Some(Self {
+            start: windows.first()?.until.wall,
+            end: windows.last()?.until.wall,
+            listed,
+            windows,
+        })
+    }
+
+    /// The stored size, or `None` if another cluster wrote some of it.
+    pub(super) fn bytes(&self) -> Option<u64> {
+        let backups = self.listed.backups.iter();
+        let sizes = backups.map(|backup| Some(backup.recorded.as_ref()?.file_bytes));
+        sizes.sum()
+    }
+}
+
+/// The chains of one target in one collection. The timeline has a row for each track.
+#[derive(Debug, Clone)]
+pub(super) struct Track {
+    /// The collection's stores, the default one first. They may hold secrets.
+    pub(super) stores: Vec<String>,
+    /// `None`: another cluster wrote the chains.
+    pub(super) target: Option<v1::Target>,
+    /// Oldest first, and never empty.
+    pub(super) chains: Vec<TrackChain>,
+}
+
+/// A period in which nothing can be restored, apart from the ends of backups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Gap {
+    pub(super) from: Timestamp,
+    pub(super) to: Timestamp,
+    pub(super) reason: GapReason,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum GapReason {
+    /// The backups were taken without revision history.
+    NoHistory,
+    /// A chain with history ended before the next full backup.
+    ChainEnded,
+}
+
+impl GapReason {
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            Self::NoHistory => "No revision history: only the end of each backup can be restored",
+            Self::ChainEnded => "The chain ended before the next full backup",
+        }
+    }
+}
+
+impl Track {
+    /// Groups the chains of a collection by target. It leaves out the chains of other sources.
+    pub(super) fn group(source: &str, stores: &[String], mut chains: Vec<v1::Chain>) -> Vec<Self> {
+        chains.retain(|chain| chain.source.is_empty() || chain.source == source);
+        chains.sort_by(|a, b| a.subdir.cmp(&b.subdir));
+        let mut tracks: Vec<Self> = Vec::new();
+        for chain in chains.into_iter().filter_map(TrackChain::new) {
+            let target = chain.listed.target.clone();
+            match tracks.iter_mut().find(|track| track.target == target) {
+                Some(track) => track.chains.push(chain),
+                None => tracks.push(Self {
+                    stores: stores.to_vec(),
+                    target,
+                    chains: vec![chain],
+                }),
+            }
+        }
+        tracks
+    }
+
+    /// Describes the target.
+    pub(super) fn label(&self) -> String {
+        match &self.target {
+            None => "Written by another cluster".to_owned(),
+            Some(_) if self.is_whole() => "Whole source".to_owned(),
+            Some(target) => some_of(&[target.databases.as_slice(), &target.tables].concat()),
+        }
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.target == Some(v1::Target::default())
+    }
+
+    pub(super) fn start(&self) -> Timestamp {
+        let starts = self.chains.iter().map(|chain| chain.start);
+        starts.min().unwrap_or(Timestamp::MAX)
+    }
+
+    pub(super) fn end(&self) -> Timestamp {
+        let ends = self.chains.iter().map(|chain| chain.end);
+        ends.max().unwrap_or(Timestamp::MAX)
+    }
+
+    /// Returns the index of the chain that comes closest to `at`, as [`snap`] defines it.
+    pub(super) fn chain_at(&self, at: Timestamp) -> usize {
+        let chains = self.chains.iter().enumerate();
+        let reaches = chains.filter_map(|(index, it)| Some((latest(&it.windows, at)?, index)));
+        reaches.max().map_or(0, |(_, index)| index)
+    }
+
+    /// Returns the periods with history, oldest first. Periods that touch are joined.
+    pub(super) fn history(&self) -> Vec<(Timestamp, Timestamp)> {
+        let mut periods: Vec<(Timestamp, Timestamp)> = Vec::new();
+        for (window, _) in self.windows().iter().filter(|(it, _)| it.after.is_some()) {
+            match periods.last_mut() {
+                Some((_, to)) if window.start() <= *to => *to = window.until.wall.max(*to),
+                _ => periods.push((window.start(), window.until.wall)),
+            }
+        }
+        periods
+    }
+
+    /// Returns the gaps, oldest first. Gaps that touch and have the same reason are joined.
+    pub(super) fn gaps(&self) -> Vec<Gap> {
+        let mut gaps: Vec<Gap> = Vec::new();
+        let (mut from, mut had_history) = (self.start(), false);
+        for (window, is_full) in self.windows() {
+            let to = window.start();
+            let reason = match is_full && had_history {
+                true => GapReason::ChainEnded,
+                false => GapReason::NoHistory,
+            };
+            match gaps.last_mut() {
+                _ if to <= from => {}
+                Some(gap) if gap.to == from && gap.reason == reason => gap.to = to,
+                _ => gaps.push(Gap { from, to, reason }),
+            }
+            if window.until.wall > from {
+                (from, had_history) = (window.until.wall, window.after.is_some());
+            }
+        }
+        gaps
+    }
+
+    /// Returns all windows in the order of their starts, each with whether it is a full backup.
+    fn windows(&self) -> Vec<(Window, bool)> {
+        let chains = self.chains.iter();
+        let windows = chains.flat_map(|chain| chain.windows.iter().enumerate());
+        let mut windows: Vec<_> = windows.map(|(index, it)| (*it, index == 0)).collect();
+        windows.sort_by_key(|(window, _)| (window.start(), window.until));
+        windows
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: u64) -> Timestamp {
+        Timestamp::from_millis(second * 1000)
+    }
+
+    /// A chain of `shop`. Each backup is its end, and whether it has history.
+    fn chain(backups: &[(u64, bool)]) -> v1::Chain {
+        let backup = |(end, revision_history): &(u64, bool)| v1::Backup {
+            // An encrypted chain's listing has only an approximate end.
+            end: at(end - 1).to_string(),
+            recorded: Some(v1::RecordedBackup {
+                end: at(*end).to_string(),
+                revision_history: *revision_history,
+                file_bytes: 5,
+            }),
+            ..v1::Backup::default()
+        };
+        v1::Chain {
+            subdir: at(backups[0].0).to_string(),
+            source: "shop".to_owned(),
+            target: Some(v1::Target::default()),
+            backups: backups.iter().map(backup).collect(),
+            ..v1::Chain::default()
+        }
+    }
+
+    /// Two overlapping chains with history, and one after a gap that starts without history.
+    fn track() -> Track {
+        let chains = vec![
+            chain(&[(60, false), (70, false), (80, false), (90, true)]),
+            chain(&[(10, false), (20, true), (31, true)]),
+            chain(&[(30, false), (40, true)]),
+        ];
+        Track::group("shop", &[], chains).remove(0)
+    }
+
+    #[test]
+    fn an_instant_snaps_backwards_to_what_can_be_restored() {
+        let track = track();
+        for (asked, chain, expected) in [
+            (5, 0, 10),
+            (15, 0, 15),
+            (31, 1, 31),
+            (59, 1, 40),
+            (79, 2, 70),
+            (80, 2, 80),
+            (85, 2, 85),
+            (999, 2, 90),
+        ] {
+            assert_eq!(track.chain_at(at(asked)), chain, "{asked}");
+            let snapped = snap(&track.chains[chain].windows, at(asked));
+            assert_eq!(snapped, Some(Hlc::at(at(expected))), "{asked}");
+        }
+    }
+
+    #[test]
+    fn gaps_have_reasons_and_history_is_joined_across_chains() {
+        let track = track();
+        assert_eq!(track.history(), [(at(10), at(40)), (at(80), at(90))]);
+        let gaps: Vec<_> = track
+            .gaps()
+            .iter()
+            .map(|it| (it.from, it.to, it.reason))
+            .collect();
+        let ended = (at(40), at(60), GapReason::ChainEnded);
+        assert_eq!(gaps, [ended, (at(60), at(80), GapReason::NoHistory)]);
+        assert_eq!(track.chains[0].bytes(), Some(15));
+    }
+
+    #[test]
+    fn chains_of_other_sources_are_left_out_and_those_of_other_clusters_are_kept_apart() {
+        let mut chains = [10, 20, 30].map(|end| chain(&[(end, false)]));
+        chains[1].source = "bank".to_owned();
+        (chains[2].source, chains[2].target) = (String::new(), None);
+        chains[2].backups[0].recorded = None;
+        let tracks = Track::group("shop", &[], chains.to_vec());
+        let found: Vec<_> = tracks.iter().map(|it| (it.is_whole(), it.end())).collect();
+        assert_eq!(found, [(true, at(10)), (false, at(29))]);
+        assert_eq!(tracks[1].chains[0].bytes(), None);
+    }
+
+    #[test]
+    fn an_exact_end_is_kept() {
+        let window = Window::parse("(1970-01-01T00:00:01Z, 2000000.0000000007]").expect("legal");
+        assert_eq!(window.after, Some(Hlc::at(at(1))));
+        assert_eq!(snap(&[window], at(2)).map(|it| it.logical), Some(7));
+        let point = Window::parse("1970-01-01T00:00:01Z").expect("legal");
+        assert_eq!((point.after, point.until.wall), (None, at(1)));
+    }
+}

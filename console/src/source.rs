@@ -1,0 +1,99 @@
+//! The page of one source: its state, and the form that restores it.
+
+pub(crate) mod status;
+
+use axum::Router;
+use axum::extract::Path;
+use axum::routing::get;
+use holdfast_client::{Health, SourceStatus, schedule_to_run, v1};
+use holdfast_types::{ErrorCode, Fault, Role};
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::layout::Section;
+use crate::pages::schedules::run_action;
+use crate::reply::Reply;
+use crate::{restore, ui};
+
+pub(crate) fn routes() -> Router {
+    Router::new().route("/sources/{name}", get(show))
+}
+
+/// Finds a source that the caller sees.
+pub(crate) fn find<'a>(sources: &'a [v1::Source], name: &str) -> Result<&'a v1::Source, Fault> {
+    sources.iter().find(|it| it.name == name).ok_or_else(|| {
+        let message = format!("there is no source {}", name.escape_debug());
+        Fault::new(ErrorCode::NotFound, message).hint("the overview lists the sources that you see")
+    })
+}
+
+async fn show(cx: Context, Path(name): Path<String>) -> Reply {
+    let mut health = Health::ask(cx.api.as_ref(), v1::ListJobsRequest::default()).await?;
+    if health.sources.is_empty() {
+        // The list may have failed, and its error is better than "not found".
+        health.sources = cx.api.list_sources().await?.sources;
+    }
+    let source = find(&health.sources, &name)?;
+    let found = health.by_source(cx.now);
+    let own = found.sources.iter().find(|it| it.name == name);
+    let top = html! {
+        @if let Some(own) = own {
+            (ui::heading(&name, subtitle(source, own), actions(&cx, &health, &name)))
+            (figures(&cx, own))
+            @for problem in own.problems.iter().chain(&found.cluster) {
+                (status::callout(&cx, &name, problem))
+            }
+        }
+    };
+    let content = html! {
+        (ui::live("source", top))
+        (restore::form(&cx, source, &health.sources))
+    };
+    let section = match cx.may_somewhere(Role::Restorer) {
+        true => Section::Restore,
+        false => Section::Overview,
+    };
+    Ok(cx.page(section, &name, content))
+}
+
+fn subtitle(source: &v1::Source, own: &SourceStatus) -> Markup {
+    html! {
+        (status::state(own.state))
+        span.parts {
+            @match source.members.as_slice() {
+                [only] => { (source.kind) " server " (only.name) }
+                several => { (several.len()) " " (source.kind) " servers" }
+            }
+        }
+        (status::parts(own))
+    }
+}
+
+fn actions(cx: &Context, health: &Health, name: &str) -> Markup {
+    let own = health.schedules.iter().filter(|it| it.source == name);
+    let own: Vec<v1::Schedule> = own.cloned().collect();
+    let query = [("source", name)];
+    html! {
+        a.button href=(ui::href("/jobs", &query)) { "Jobs" }
+        @if !own.is_empty() {
+            a.button href=(ui::href("/schedules", &query)) { "Schedules" }
+        } @else if cx.may(Role::Operator, name) {
+            a.button href=(ui::href("/schedules/new", &query)) { "New schedule" }
+        }
+        // With several pairs, the reader must choose one.
+        @if own.iter().all(|it| it.id == own[0].id || it.partner == own[0].id) {
+            @if let Some(schedule) = schedule_to_run(&own) { (run_action(cx, schedule)) }
+        }
+    }
+}
+
+fn figures(cx: &Context, own: &SourceStatus) -> Markup {
+    let newest = own.protected_until.map(|until| until.to_string());
+    let facts = ui::facts([
+        ("Protected until", cx.time(own.protected_until)),
+        ("Would be lost now", status::exposure(own)),
+        ("Restore test", status::restore_test(cx, own)),
+        ("Next backup", cx.relative(own.next_run)),
+    ]);
+    html! { div.card.figures data-newest=[newest] { (facts) } }
+}

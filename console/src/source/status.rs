@@ -1,0 +1,179 @@
+//! Shows a source's status and its problems, for the overview and for the source's own page.
+
+use holdfast_client::{Level, Problem, SourceState, SourceStatus};
+use holdfast_types::Role;
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::ui::{self, Tone};
+
+pub(crate) fn tone(state: SourceState) -> Tone {
+    match state {
+        SourceState::AtRisk => Tone::Bad,
+        SourceState::NoBackup | SourceState::NeedsAttention => Tone::Warn,
+        SourceState::Unscheduled => Tone::Neutral,
+        SourceState::Protected => Tone::Ok,
+    }
+}
+
+pub(crate) fn state(state: SourceState) -> Markup {
+    let label = match state {
+        SourceState::AtRisk => "At risk",
+        SourceState::NoBackup => "No backup",
+        SourceState::NeedsAttention => "Needs attention",
+        SourceState::Unscheduled => "Not scheduled",
+        SourceState::Protected => "Protected",
+    };
+    ui::status(tone(state), label)
+}
+
+/// Names the backed-up parts, unless the whole source is backed up.
+pub(crate) fn parts(source: &SourceStatus) -> Markup {
+    html! { @if !source.parts.is_empty() { span.parts { "only " (some_of(&source.parts)) } } }
+}
+
+/// Names the first two entries, and counts the others.
+pub(crate) fn some_of(names: &[String]) -> String {
+    match names {
+        [first, second, others @ ..] if !others.is_empty() => {
+            format!("{first}, {second} and {} more", others.len())
+        }
+        few => few.join(", "),
+    }
+}
+
+/// The changes that no backup has.
+pub(crate) fn exposure(source: &SourceStatus) -> Markup {
+    html! {
+        @if let Some(length) = source.exposure { "last " (ui::duration(length)) }
+        @else { "everything" }
+    }
+}
+
+pub(crate) fn restore_test(_: &Context, _: &SourceStatus) -> Markup {
+    html! { span.muted { "Never tested" } }
+}
+
+/// Explains why a source is not protected, if the cause lies with the source.
+pub(crate) fn advice(cx: &Context, source: &SourceStatus) -> Option<Markup> {
+    let name = source.name.as_str();
+    let Some((problem, others)) = source.problems.split_first() else {
+        return (source.state == SourceState::Unscheduled).then(|| {
+            html! {
+                p { "No schedule renews all of its backups, so they grow older." }
+                @if cx.may(Role::Operator, name) {
+                    p { a href=(ui::href("/schedules/new", &[("source", name)])) { "New schedule" } }
+                }
+            }
+        });
+    };
+    Some(html! {
+        p {
+            (ui::sentence(&problem.what))
+            @if problem.since.is_some() { span.muted { " · since " (cx.time(problem.since)) } }
+            @if !others.is_empty() {
+                span.muted { " · " }
+                a href={ "/sources/" (ui::segment(name)) } { (others.len()) " more" }
+            }
+        }
+        p { (remedy(name, &problem.remedy)) }
+    })
+}
+
+/// A problem with its remedy. `source` is empty for a problem of the cluster.
+pub(crate) fn callout(cx: &Context, source: &str, problem: &Problem) -> Markup {
+    let tone = match problem.level {
+        Level::Critical => Tone::Bad,
+        Level::Warning => Tone::Warn,
+    };
+    let detail = html! {
+        @if problem.since.is_some() { "Since " (cx.time(problem.since)) ". " }
+        (remedy(source, &problem.remedy))
+    };
+    ui::callout(tone, &ui::sentence(&problem.what), detail)
+}
+
+/// Shows a remedy with its commands as code, and links to the page that does the same.
+fn remedy(source: &str, text: &str) -> Markup {
+    let text = ui::sentence(&text.replace('`', ""));
+    let clauses = text.split_inclusive([';', ',']);
+    html! {
+        span.remedy {
+            @for clause in clauses {
+                @let (words, command, end) = split_command(clause);
+                (words) @if !command.is_empty() { code { (command) } } (end)
+            }
+            @if let Some((label, path)) = page_for(source, &text) { " " a href=(path) { (label) } }
+        }
+    }
+}
+
+/// Splits a clause into its leading words, the command that ends it, and its punctuation.
+fn split_command(clause: &str) -> (&str, &str, &str) {
+    let (body, end) = clause.split_at(clause.trim_end_matches([';', ',']).len());
+    let (words, command) = body.split_at(body.find("holdfast ").unwrap_or(body.len()));
+    (words, command, end)
+}
+
+/// Returns the label and the path of the page for a remedy's first command.
+fn page_for(source: &str, remedy: &str) -> Option<(&'static str, String)> {
+    let (_, command) = remedy.split_once("holdfast ")?;
+    let words: Vec<&str> = command.split([';', ',']).next()?.split(' ').collect();
+    let id = words.last().and_then(|word| word.parse::<u64>().ok());
+    Some(match (words.as_slice(), id) {
+        (["job", "list", ..], Some(id)) => ("See its runs", format!("/jobs?schedule={id}")),
+        (["job", ..], Some(id)) => ("Open the job", format!("/jobs/{id}")),
+        (["schedule", "create", ..], _) => {
+            let path = ui::href("/schedules/new", &[("source", source)]);
+            ("New schedule", path)
+        }
+        (["schedule", ..], Some(id)) => ("Open the schedule", format!("/schedules/{id}")),
+        (["worker" | "start" | "member" | "status", ..], _) => {
+            ("See workers", "/workers".to_owned())
+        }
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remedy_links_to_the_page_of_its_first_command() {
+        for (remedy, path) in [
+            (
+                "holdfast job show 8; then take a full backup",
+                Some("/jobs/8"),
+            ),
+            (
+                "holdfast job resume 9, or holdfast job cancel 9",
+                Some("/jobs/9"),
+            ),
+            (
+                "holdfast job list --all --schedule 7",
+                Some("/jobs?schedule=7"),
+            ),
+            (
+                "to take it now: holdfast schedule run 7",
+                Some("/schedules/7"),
+            ),
+            (
+                "holdfast schedule create a INTO URI",
+                Some("/schedules/new?source=a"),
+            ),
+            ("holdfast hold drop 5, if that server is gone", None),
+            ("free some space", None),
+        ] {
+            let found = page_for("a", remedy).map(|(_, path)| path);
+            assert_eq!(found.as_deref(), path, "{remedy}");
+        }
+    }
+
+    #[test]
+    fn commands_in_a_remedy_are_code() {
+        let shown = remedy("a", "ask <again>, or see `holdfast hold list`; wait").into_string();
+        let expected = "Ask &lt;again&gt;, or see <code>holdfast hold list</code>; wait";
+        assert!(shown.contains(expected), "{shown}");
+    }
+}

@@ -1,0 +1,133 @@
+// Scenes that restore something.
+
+import assert from "node:assert/strict";
+
+const settled = (page) => page.waitForFunction(() => !document.querySelector("[aria-busy]"));
+const asOf = (page) => page.locator("[name=as_of]").inputValue();
+const proposedName = (page) => page.getByLabel("Restore under the name").getAttribute("placeholder");
+const row = (scope, name) => scope.locator(".object").filter({ hasText: name });
+const gone = (page) => page.getByRole("group", { name: "Dropped or renamed" });
+
+async function open(page, source) {
+  await page.goto("/");
+  await page.getByText(/Times in Asia/).waitFor();
+  await page.getByRole("link", { name: `Restore from ${source}` }).click();
+  await page.getByRole("slider").waitFor();
+  await settled(page);
+}
+
+async function succeeds(page) {
+  await page.waitForURL(/\/jobs\/\d+$/);
+  await page.locator(".heading").getByText("Succeeded").waitFor();
+}
+
+// Only the mouse is used. The table is in the newest backup, and no longer on the server.
+export async function justDropped({ page }, { table }) {
+  await open(page, "shop");
+  await row(gone(page), table).filter({ hasText: "gone from the server" }).click();
+  await page.getByText(/Dry run: nothing/).waitFor();
+  assert.equal(await proposedName(page), "log", "its own name is free");
+
+  // Both requests of a double click reach the server, even though the button prevents that.
+  await page.route("**/restore", async (route) => {
+    const [response] = await Promise.all([route.fetch(), route.fetch()]);
+    await route.fulfill({ response });
+  });
+  await page.getByRole("button", { name: "Restore table" }).dblclick();
+  await succeeds(page);
+}
+
+// Only the mouse is used. The newest backup lacks the table, and `time` is inside an older one.
+export async function droppedEarlier({ page }, { table, time }) {
+  await open(page, "shop");
+  await row(gone(page), table).filter({ hasText: "last seen" }).click();
+  await page.getByText(`The time was moved to a backup that has ${table}`).waitFor();
+  await settled(page);
+
+  const { from, to } = await page.locator("#timeline").evaluate((it) => ({ ...it.dataset }));
+  await page.getByRole("slider").scrollIntoViewIfNeeded();
+  const box = await page.getByRole("slider").boundingBox();
+  const y = box.y + box.height / 2;
+  await page.mouse.move(box.x + box.width * 0.9, y);
+  await page.mouse.down();
+  await page.mouse.move(box.x + (box.width * (time - from)) / (to - from), y, { steps: 5 });
+  assert(await page.locator("#start").isDisabled(), "the dry run was for another instant");
+  await page.mouse.up();
+  await settled(page);
+  const error = Math.abs(Date.parse(await asOf(page)) * 1000 - time);
+  assert(error < (2 * (to - from)) / box.width, `${error} microseconds from the pointer`);
+  await page.getByRole("button", { name: "Restore table" }).click();
+  await succeeds(page);
+}
+
+// `time` is after the newest backup, and the table still exists.
+export async function wrongDelete({ page, checkLooks }, { table, time }) {
+  await open(page, "shop");
+  const field = page.getByRole("textbox", { name: "Time to restore" });
+  await field.fill("last tuesday");
+  await field.press("Enter");
+  await page.locator("#failure").getByText("last tuesday").waitFor();
+  await page.getByRole("button", { name: "1 hour ago" }).click();
+  await page.getByText("The oldest backup is of").waitFor();
+
+  await page.getByRole("searchbox").fill("ODD");
+  await row(page, table).click();
+  assert.equal(await page.locator(".object:visible").count(), 1);
+  await field.fill(time);
+  await field.press("Enter");
+  await page.getByRole("button", { name: "Back up now" }).click();
+  const arrived = (millis) => Date.parse(document.querySelector("[name=as_of]")?.value) === millis;
+  await page.waitForFunction(arrived, Date.parse(time));
+  await settled(page);
+
+  // The dry run refuses the name of the live table.
+  const name = page.getByLabel("Restore under the name");
+  await name.fill(table.split(".").pop());
+  await page.getByText(/Dry run: .* (is|are) refused$/).and(page.locator(".bad")).waitFor();
+  assert(await page.locator("#start").isDisabled());
+  await page.getByText("The same as SQL or as a command").click();
+  await page.getByText("More options").click();
+  await page.locator("#chains summary").click();
+  await checkLooks();
+
+  await name.fill("");
+  await settled(page);
+  const [sql, command] = await page.locator("#equivalent code").allTextContents();
+  const result = { sql, command, name: await proposedName(page) };
+  await page.getByRole("button", { name: "Restore table" }).click();
+  await succeeds(page);
+  return result;
+}
+
+// The cluster has no key. The keyboard moves to the full backup, which has no history after it.
+export async function passphrase({ page, checkLooks }, { passphrase, secrets }) {
+  const seen = [];
+  page.on("request", (request) => seen.push(request.url()));
+  await open(page, "bank");
+  await page.getByText("This backup is encrypted").waitFor();
+  const field = page.getByLabel("Passphrase");
+  await field.fill("a wrong one");
+  await field.press("Enter");
+  await page.locator("[data-needs-access]").filter({ hasNotText: "This backup is encrypted" }).waitFor();
+  await checkLooks();
+  await field.fill(passphrase);
+  await field.press("Enter");
+  await page.getByRole("radio", { name: /^bank database/ }).press("Space");
+  await settled(page);
+
+  const newest = await asOf(page);
+  await page.getByRole("slider").press("ArrowLeft");
+  await settled(page);
+  assert.notEqual(await asOf(page), newest);
+  assert(await page.getByRole("slider").evaluate((it) => it === document.activeElement));
+  assert.match(await page.locator("#chains").textContent(), /1 chain, 1 gap.*No revision history/s);
+
+  const name = await proposedName(page);
+  assert.match(name, /^bank_\d{8}_\d{4}$/);
+  seen.push(await page.content());
+  await page.getByRole("button", { name: "Restore database" }).press("Enter");
+  await succeeds(page);
+  seen.push(await page.content());
+  for (const secret of secrets) assert(!seen.join().includes(secret), "a secret is shown");
+  return { name };
+}
