@@ -78,6 +78,7 @@ pub(super) async fn change(cx: Context, Path(verb): Path<String>) -> Reply {
                 name: name.to_owned(),
                 password: cx.raw_param("password").to_owned(),
                 alter: verb == "password",
+                ..v1::PutUserRequest::default()
             };
             cx.api.put_user(request).await?;
             format!("User {name} can log in with the new password.")
