@@ -3,6 +3,7 @@
 //! It uses only data that [`ControlApi`] offers to every client, so a custom monitoring program can
 //! use the same figures.
 
+mod restore_test;
 mod source_status;
 
 use holdfast_proto::v1;
@@ -337,6 +338,7 @@ impl Health {
 
     fn schedules(&self, found: &mut Problems) {
         for schedule in &self.schedules {
+            restore_test::report(schedule, found);
             let id = schedule.id;
             let name = format!("schedule {id} ({})", schedule.label);
             let state = match schedule.state.as_str() {

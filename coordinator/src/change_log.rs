@@ -1,7 +1,7 @@
 //! Logs one line for each requested change. The line includes the requester, which front ends put
 //! into the request's span.
 
-use holdfast_ledger::{AccessChange, Action, Outcome};
+use holdfast_ledger::{AccessChange, Action, Outcome, RestoreTestChange};
 use holdfast_types::{ControlVerb, ErrorCode, Fault, ScheduleVerb};
 
 /// Logs the change that a command made, unless the leader issued the command itself.
@@ -81,6 +81,15 @@ fn describe(action: &Action) -> Option<String> {
                 ScheduleVerb::Drop => "dropped",
             };
             format!("schedule {schedule} {done}")
+        }
+        Action::RestoreTest { schedule, change } => {
+            let done = match change {
+                RestoreTestChange::Set { .. } => "set",
+                RestoreTestChange::Drop => "removed",
+                RestoreTestChange::RunNow => "runs now",
+                RestoreTestChange::Fire { .. } => return None,
+            };
+            format!("restore test of schedule {schedule} {done}")
         }
         Action::PutConnection { connection, alter } => match alter {
             true => format!("connection {} changed", connection.name),

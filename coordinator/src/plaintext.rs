@@ -5,6 +5,7 @@
 
 use holdfast_env::Env;
 use holdfast_ledger::Ledger;
+use holdfast_types::WorkerId;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,8 +63,14 @@ pub(crate) async fn end_after_upgrade(core: Arc<Core>) {
     }
 }
 
-/// Missing workers count too: they may come back with the release that they had.
 pub(crate) fn all_have_tls(ledger: &Ledger) -> bool {
-    ledger.command_level() >= LEVEL_WITH_TLS
-        && (ledger.workers()).all(|worker| worker.version != RELEASE_WITHOUT_TLS)
+    ledger.command_level() >= LEVEL_WITH_TLS && worker_of_first_release(ledger).is_none()
+}
+
+/// Returns a worker of release 0.1.0. Missing workers count too: they may come back with the
+/// release that they had.
+pub(crate) fn worker_of_first_release(ledger: &Ledger) -> Option<&WorkerId> {
+    let mut workers = ledger.workers();
+    let found = workers.find(|worker| worker.version == RELEASE_WITHOUT_TLS);
+    found.map(|worker| &worker.id)
 }

@@ -14,6 +14,7 @@ use crate::access::AccessChange;
 use crate::audit::AuditEntry;
 use crate::job_body::ExpiredChain;
 use crate::keep::LastExpiry;
+use crate::restore_test::RestoreTestChange;
 use crate::settings::Setting;
 use crate::version_1;
 
@@ -345,6 +346,13 @@ pub enum Action {
     },
     /// Changes roles, tokens or allowed stores, or adds to the audit log.
     Access(AccessChange),
+    /// Changes or runs the restore test of a schedule.
+    RestoreTest {
+        /// Either schedule of a pair.
+        schedule: ScheduleId,
+        /// The change.
+        change: RestoreTestChange,
+    },
 }
 
 impl Action {

@@ -19,6 +19,7 @@ use crate::hold::{FormerHold, FormerHoldKey, HoldRecord};
 use crate::job::Job;
 use crate::keep::KeepRecord;
 use crate::outcome::Outcome;
+use crate::restore_test::RestoreTestRecord;
 use crate::schedule::ScheduleRecord;
 use crate::settings::Settings;
 use crate::snapshot;
@@ -60,6 +61,8 @@ pub struct Ledger {
     pub(crate) schedules: BTreeMap<ScheduleId, ScheduleRecord>,
     /// The retention records, keyed by full schedule.
     pub(crate) keeps: BTreeMap<ScheduleId, KeepRecord>,
+    /// The restore tests, keyed by full schedule.
+    pub(crate) restore_tests: BTreeMap<ScheduleId, RestoreTestRecord>,
     /// The jobs that may have a pending effect or hold a lease: live jobs, and terminal jobs with
     /// clean-up pending. This derived index keeps the thousands of jobs retained for display from
     /// costing time.

@@ -171,6 +171,10 @@ impl Job {
             (JobState::Reverting, _) if self.lingering.is_empty() => LeasableTasks::Reverts,
             (JobState::Running, Phase::Planning) => LeasableTasks::Plans,
             (JobState::Running, Phase::Transferring) => LeasableTasks::Spans,
+            // A restore test drops its scratch databases before it succeeds.
+            (JobState::Running, Phase::Finishing) if self.tasks.is_dropping() => {
+                LeasableTasks::Reverts
+            }
             (JobState::Running, Phase::Finishing) if self.kind() == JobKind::Restore => {
                 LeasableTasks::Finishes
             }

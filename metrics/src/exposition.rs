@@ -53,6 +53,7 @@ impl ScrapeData {
         }
         self.sources(&mut page);
         self.schedules(&mut page);
+        self.restore_tests(&mut page);
         self.holds(&mut page);
         let mut text = String::new();
         encode(&mut text, &page.0)?;
@@ -202,6 +203,55 @@ impl ScrapeData {
             "Whether a schedule is active; 0 if it is paused or waiting for its first full backup",
             (self.health.schedules.iter())
                 .map(|schedule| (of(schedule), flag(schedule.status == "ACTIVE"))),
+        );
+    }
+
+    fn restore_tests(&self, page: &mut Page) {
+        let mut export =
+            |name: &str, help: &str, value: &dyn Fn(&v1::RestoreTest) -> Option<f64>| {
+                let values = self.health.schedules.iter().filter_map(|schedule| {
+                    let labels = vec![
+                        ("schedule", schedule.id.to_string()),
+                        ("label", schedule.label.clone()),
+                        ("source", schedule.source.clone()),
+                    ];
+                    Some((labels, value(schedule.restore_test.as_ref()?)?))
+                });
+                page.figures(name, help, values);
+            };
+        let time = |text: &str| seconds(text.parse().ok());
+        export(
+            "holdfast_restore_test_passed",
+            "Whether the last restore test passed; absent before the first",
+            &|test| Some(flag(test.last.as_ref()?.passed)),
+        );
+        export(
+            "holdfast_restore_test_overdue_seconds",
+            "How long a restore test has been overdue, or 0",
+            &|test| {
+                let since: Option<Timestamp> = test.overdue_since.parse().ok();
+                Some(since.map_or(0.0, |since| self.now.since(since).0 as f64 / 1000.0))
+            },
+        );
+        export(
+            "holdfast_restore_test_last_end_timestamp_seconds",
+            "When the last restore test ended, in seconds since 1970; absent before the first",
+            &|test| Some(time(&test.last.as_ref()?.finished)),
+        );
+        export(
+            "holdfast_restore_test_last_pass_timestamp_seconds",
+            "When a restore test last passed, in seconds since 1970; 0 if none has",
+            &|test| Some((test.last_pass.as_ref()).map_or(0.0, |pass| time(&pass.finished))),
+        );
+        export(
+            "holdfast_restore_test_duration_seconds",
+            "How long the last passed restore test took",
+            &|test| Some(test.last_pass.as_ref()?.duration_seconds),
+        );
+        export(
+            "holdfast_restore_test_backup_timestamp_seconds",
+            "The end of the backup that last passed a restore test, in seconds since 1970",
+            &|test| Some(time(&test.last_pass.as_ref()?.backup_end)),
         );
     }
 

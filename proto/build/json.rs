@@ -51,7 +51,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("HoldStanding", &[]),
     ("Job", &[
         (ID, "id"),
-        (ID_OR_NULL, "hold"),
+        (ID_OR_NULL, "hold restore_test_of"),
         (NULL, "running_status created started finished pause_reason path collection source as_of"),
         (NULL, "owner"),
         (NULL_IF_NEGATIVE, "eta_seconds"),
@@ -82,6 +82,8 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ProcessKeys", &[]),
     ("RefusedPath", &[]),
     ("RestoredObject", &[]),
+    ("RestoreTest", &[(ID_OR_NULL, "running"), (NULL, "into_source next_run overdue_since")]),
+    ("RestoreTestResult", &[(ID_OR_NULL, "job"), (NULL, "collection chain backup_end")]),
     ("RoleGrant", &[(NULL, "source")]),
     ("RoleResponse", &[]),
     ("RunningTask", &[(NULL, "relation doing")]),

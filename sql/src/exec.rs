@@ -13,6 +13,7 @@ pub(crate) mod local;
 mod meaningless;
 mod objects;
 mod queries;
+mod restore_test;
 mod schedule_options;
 mod schedule_text;
 mod schedules;
@@ -190,6 +191,7 @@ impl Execution<'_> {
             Statement::DropConnection(name) => self.drop_connection(name).await,
             Statement::CreateSchedule(create) => self.create_schedule(create).await,
             Statement::AlterSchedule(alter) => self.alter_schedule(alter).await,
+            Statement::CreateRestoreTest(create) => self.create_restore_test(create).await,
             Statement::ControlSchedules { verb, schedules } => {
                 self.control_schedules(*verb, schedules).await
             }
@@ -245,6 +247,7 @@ impl Execution<'_> {
                 self.check_connection(name, options, rows).await
             }
             Statement::ShowSchedules(show) => self.show_schedules(show, rows).await,
+            Statement::ShowRestoreTests(state) => self.show_restore_tests(*state, rows).await,
             Statement::ShowSchedule(id) => self.show_schedule(id, rows).await,
             Statement::ShowCreateSchedules(id) => {
                 self.show_create_schedules(id.as_ref(), rows).await

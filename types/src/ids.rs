@@ -237,6 +237,8 @@ impl SourceName {
 const RUN: &str = "schedule-";
 /// The marker in the keys of scheduled expiries.
 const EXPIRY: &str = "-expiry-";
+/// The marker in the keys of restore tests.
+const TEST: &str = "-test-";
 /// The suffix in the key of a chain's last incremental.
 const LAST: &str = "-last";
 
@@ -254,6 +256,12 @@ impl RequestKey {
         Self(format!("{RUN}{schedule}{EXPIRY}{}", due.as_micros()))
     }
 
+    /// Returns the key of a full schedule's restore test that was due at `due`.
+    #[must_use]
+    pub fn of_restore_test(schedule: ScheduleId, due: Timestamp) -> Self {
+        Self(format!("{RUN}{schedule}{TEST}{}", due.as_micros()))
+    }
+
     /// Returns the key of a chain's last incremental, which a schedule takes because `full`
     /// follows.
     #[must_use]
@@ -261,7 +269,7 @@ impl RequestKey {
         Self(format!("{RUN}{schedule}-{full}{LAST}"))
     }
 
-    /// The schedule whose run, expiry or last incremental has this key.
+    /// The schedule whose run, expiry, restore test or last incremental has this key.
     #[must_use]
     pub fn schedule(&self) -> Option<ScheduleId> {
         let (id, _) = self.0.strip_prefix(RUN)?.split_once('-')?;

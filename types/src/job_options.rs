@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::error::{ErrorCode, Fault};
 use crate::name_pattern::NamePattern;
+use crate::scratch_mark::ScratchMark;
 use crate::source::TableName;
 use crate::spec::JobSpec;
 use crate::units::Millis;
@@ -30,6 +31,9 @@ pub struct JobOptions {
     pub name_ending: Option<String>,
     /// Free text that describes a backup. Empty if there is none.
     pub description: String,
+    /// Makes a restore a restore test: it loads scratch databases, never publishes them, and drops
+    /// them at its end. Only the leader sets it.
+    pub scratch: Option<ScratchMark>,
 }
 
 /// Exclusion patterns, in the syntax of [`NamePattern`].
@@ -69,6 +73,7 @@ pub(crate) enum StoredOption {
     GiveUpAfter(Millis),
     NameEnding(String),
     Description(String),
+    Scratch(ScratchMark),
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -92,6 +97,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.name_ending.map(StoredOption::NameEnding),
             (!options.description.is_empty())
                 .then_some(StoredOption::Description(options.description)),
+            options.scratch.map(StoredOption::Scratch),
         ];
         all.into_iter().flatten().collect()
     }
@@ -111,6 +117,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::GiveUpAfter(limit) => options.give_up_after = Some(limit),
                 StoredOption::NameEnding(ending) => options.name_ending = Some(ending),
                 StoredOption::Description(text) => options.description = text,
+                StoredOption::Scratch(mark) => options.scratch = Some(mark),
             }
         }
         options
@@ -135,6 +142,12 @@ impl JobSpec {
             Self::Restore(spec) => Some(&spec.job_options),
             Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) => None,
         }
+    }
+
+    /// Returns whether the job is the restore of a restore test.
+    #[must_use]
+    pub fn is_restore_test(&self) -> bool {
+        matches!(self, Self::Restore(spec) if spec.job_options.scratch.is_some())
     }
 }
 
@@ -260,6 +273,7 @@ mod tests {
             give_up_after: Some(Millis(7_200_000)),
             name_ending: Some("_old".into()),
             description: "Zoë's".into(),
+            scratch: Some(ScratchMark::new(7)),
         }
     }
 

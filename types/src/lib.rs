@@ -36,6 +36,7 @@ mod role;
 mod row_sum;
 mod schedule;
 mod schedule_keys;
+mod scratch_mark;
 mod seal;
 mod secret;
 mod settled;
@@ -82,6 +83,7 @@ pub use schedule::{
     ScheduleChange, ScheduleVerb, ScheduledLayer, ScheduledRun,
 };
 pub use schedule_keys::{FormerKeys, ScheduleKeys};
+pub use scratch_mark::ScratchMark;
 pub use seal::{SealPurpose, SealedBytes};
 pub use secret::Secret;
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};

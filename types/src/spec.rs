@@ -172,6 +172,10 @@ pub struct RestoreSpec {
 impl RestoreSpec {
     /// Formats the non-default options for the end of a description.
     fn options(&self) -> String {
+        // The user of a restore test chooses no options.
+        if self.job_options.scratch.is_some() {
+            return String::new();
+        }
         let given = self.options.given().into_iter().map(str::to_owned);
         let given: Vec<String> = given.chain(self.job_options.given()).collect();
         match given.is_empty() {
@@ -479,7 +483,8 @@ impl JobSpec {
                 )
             }
             Self::Restore(spec) => format!(
-                "RESTORE {} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' INTO SOURCE {}{}",
+                "RESTORE {}{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' INTO SOURCE {}{}",
+                spec.job_options.scratch.map_or("", |_| "TEST OF "),
                 spec.target,
                 spec.layers
                     .first()

@@ -139,7 +139,8 @@ Examples:
 pub(super) const SCHEDULE: &str = "\
 Examples:
   holdfast schedule create shop INTO 's3://bucket/shop?AUTH=implicit' --recurring @hourly
-  holdfast schedule list";
+  holdfast schedule list
+  holdfast schedule alter nightly --prove weekly --prove-into staging";
 
 pub(super) const LOGIN: &str = "\
 Every command takes these options, which override the profile:

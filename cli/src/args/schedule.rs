@@ -40,6 +40,11 @@ pub(crate) enum ScheduleCommand {
         /// The schedule's number, or its label
         schedule: String,
     },
+    /// Run a schedule's restore test now, and then as usual
+    Prove {
+        /// The schedule's number, or its label
+        schedule: String,
+    },
     /// Remove a schedule; removing a full schedule also removes its incremental schedule. Jobs
     /// continue, and backups are kept
     #[command(aliases = ["rm", "remove", "delete"])]
@@ -103,6 +108,14 @@ pub(crate) struct CreateScheduleArgs {
     /// allow the removal
     #[arg(long, value_name = "NUMBER")]
     pub(crate) keep_fulls: Option<u32>,
+    /// Test regularly that the newest backup restores: daily, weekly, monthly, or a cron
+    /// expression. A test restores it into scratch databases, checks them and drops them
+    #[arg(long, value_name = "WHEN")]
+    pub(crate) prove: Option<String>,
+    /// The registered source that gets the scratch databases. Default: the source that is backed
+    /// up, whose servers then need space for a second copy
+    #[arg(long, value_name = "SOURCE", requires = "prove")]
+    pub(crate) prove_into: Option<String>,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
     /// The function that derives a key from the passphrase
@@ -151,6 +164,14 @@ pub(crate) struct AlterScheduleArgs {
     /// How many fulls to keep, with their incrementals; 0 removes this rule
     #[arg(long, value_name = "NUMBER", group = "changes")]
     pub(crate) keep_fulls: Option<u32>,
+    /// When to test that the newest backup restores: daily, weekly, monthly, a cron expression, or
+    /// never
+    #[arg(long, value_name = "WHEN|never", group = "changes")]
+    pub(crate) prove: Option<String>,
+    /// The registered source that gets the scratch databases of restore tests; empty for the source
+    /// that is backed up
+    #[arg(long, value_name = "SOURCE", group = "changes")]
+    pub(crate) prove_into: Option<String>,
     // The complete set of keys for future chains. Incrementals continue the existing chain.
     #[command(flatten)]
     pub(crate) keys: NewKeyArgs,

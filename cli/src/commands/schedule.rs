@@ -22,6 +22,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let first_run = first_run.and_then(|time| time.parse().ok());
             print_resolved_time(context, "first run at", first_run);
             let label = arguments.label.clone();
+            let prove = arguments.prove.clone();
             let (keys, kdf) = (arguments.keys.clone(), arguments.kdf.clone());
             let encryption = keys::given(context, &keys, kdf.as_deref(), true).await?;
             let made = api
@@ -37,6 +38,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
                     label.escape_debug()
                 ));
             }
+            check_restore_test_kept(prove.as_deref(), &made.schedules)?;
             let view = SchedulesView::from(made.schedules);
             context.output.result(&view, || view.text());
             return Ok(Exit::Ok);
@@ -66,6 +68,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         ScheduleCommand::Alter(arguments) => {
             let encryption = keys::further(context, &arguments.keys).await?;
             let found = named(&api, &arguments.schedule).await?;
+            let prove = arguments.prove.clone();
             let changed = api
                 .alter_schedule(v1::AlterScheduleRequest {
                     // Either schedule of a pair identifies both.
@@ -74,6 +77,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
                     ..alter(context, *arguments)?
                 })
                 .await?;
+            check_restore_test_kept(prove.as_deref(), &changed.schedules)?;
             let view = SchedulesView::from(changed.schedules);
             context.output.result(&view, || view.text());
             return Ok(Exit::Ok);
@@ -81,13 +85,14 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         ScheduleCommand::Pause { schedule } => (schedule, "pause"),
         ScheduleCommand::Resume { schedule } => (schedule, "resume"),
         ScheduleCommand::Run { schedule } => (schedule, "run"),
+        ScheduleCommand::Prove { schedule } => (schedule, "test"),
         ScheduleCommand::Drop { schedule } => (schedule, "drop"),
     };
     let found = named(&api, &name).await?;
     let chosen: Vec<&v1::Schedule> = match verb {
         "run" => schedule_to_run(&found).into_iter().collect(),
-        // Dropping the full schedule also drops the incremental one.
-        "drop" => found.last().into_iter().collect(),
+        // The full schedule has the restore test. Dropping it also drops the incremental one.
+        "drop" | "test" => found.last().into_iter().collect(),
         _ => found.iter().collect(),
     };
     let mut views = Vec::new();
@@ -107,6 +112,21 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         }),
     }
     Ok(Exit::Ok)
+}
+
+/// Fails if a coordinator of an earlier release has ignored `--prove`.
+fn check_restore_test_kept(prove: Option<&str>, schedules: &[v1::Schedule]) -> Result<(), Fault> {
+    let when = prove.unwrap_or_default().trim();
+    let is_requested = !when.is_empty() && !when.eq_ignore_ascii_case("never");
+    // The full schedule comes last.
+    match schedules.last() {
+        Some(full) if is_requested && full.restore_test.is_none() => {
+            let message = format!("schedule {} was saved without its restore test", full.id);
+            Err(Fault::new(ErrorCode::Unsupported, message)
+                .hint("upgrade the coordinators, then add it with `holdfast schedule alter`"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the schedule with this number, or those with this label: one, or a pair with the
@@ -156,6 +176,8 @@ fn create(
         keep: arguments.keep.unwrap_or_default(),
         keep_fulls: arguments.keep_fulls.unwrap_or_default(),
         dry_run: false,
+        restore_test: arguments.prove.unwrap_or_default(),
+        restore_test_into: arguments.prove_into.unwrap_or_default(),
         options: arguments.options.wire,
     })
 }
@@ -181,6 +203,8 @@ fn alter(
         encryption: None,
         keep: arguments.keep,
         keep_fulls: arguments.keep_fulls,
+        restore_test: arguments.prove,
+        restore_test_into: arguments.prove_into,
         execution_locality: arguments.execution_locality.map(|it| it.to_string()),
         options: arguments.options.wire,
     })

@@ -1,6 +1,7 @@
 //! Schedules.
 
 use holdfast_client::v1;
+use holdfast_types::ByteCount;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -23,6 +24,38 @@ fn keys_text(keys: &v1::ScheduleKeys) -> String {
     format!("{}{kept}", all.join(", "))
 }
 
+/// Describes one result of a restore test.
+fn result_text(result: &v1::RestoreTestResult) -> String {
+    let mut text = match result.passed {
+        true => format!("passed at {}", result.finished),
+        false => format!("FAILED at {}", result.finished),
+    };
+    if result.job != 0 {
+        text += &format!(
+            " after {:.1} s: job {}, backup of {} in {}, {} rows, {}",
+            result.duration_seconds,
+            result.job,
+            result.backup_end,
+            result.chain,
+            result.rows,
+            ByteCount(result.bytes)
+        );
+    }
+    text
+}
+
+/// Summarises a restore test for a list.
+fn test_summary(test: &v1::RestoreTest) -> String {
+    match &test.last {
+        _ if !test.overdue_since.is_empty() => {
+            format!("restore test OVERDUE since {}", test.overdue_since)
+        }
+        Some(last) if last.passed => format!("restore test passed at {}", last.finished),
+        Some(last) => format!("restore test FAILED at {}", last.finished),
+        None => format!("restore test {}, none yet", test.recurrence),
+    }
+}
+
 impl ScheduleView {
     fn covers(&self) -> String {
         let target = self.0.target.clone().unwrap_or_default();
@@ -40,6 +73,7 @@ impl ScheduleView {
         let both: Vec<String> = overdue
             .into_iter()
             .chain(some(self.0.state.clone()))
+            .chain(self.0.restore_test.as_ref().map(test_summary))
             .collect();
         both.join("; ")
     }
@@ -72,6 +106,11 @@ impl ScheduleView {
         let keys = self.0.keys.as_ref();
         let keys = keys.map(keys_text).unwrap_or_default();
         let options = self.0.options.as_ref().and_then(|it| it.read().ok());
+        let test = self.0.restore_test.clone().unwrap_or_default();
+        let error = test.last.as_ref().and_then(|last| last.error.as_ref());
+        let error = error.map(|error| error.message.clone());
+        let earlier_pass = test.last_pass.as_ref().filter(|_| error.is_some());
+        let result = |result: Option<&v1::RestoreTestResult>| result.map(result_text);
         sheet([
             ("schedule", self.0.id.to_string()),
             ("label", self.0.label.clone()),
@@ -100,6 +139,14 @@ impl ScheduleView {
             ("newest backup", self.0.newest_backup.clone()),
             ("overdue since", self.0.overdue_since.clone()),
             ("running", self.running()),
+            ("restore test", test.recurrence.clone()),
+            ("scratch source", test.into_source.clone()),
+            ("next test", test.next_run.clone()),
+            ("test overdue", test.overdue_since.clone()),
+            ("test running", nonzero(test.running)),
+            ("last test", result(test.last.as_ref()).unwrap_or_default()),
+            ("test error", error.unwrap_or_default()),
+            ("last pass", result(earlier_pass).unwrap_or_default()),
         ])
         .trim_end()
         .to_owned()
@@ -183,6 +230,9 @@ impl ControlledScheduleView {
             ("resume", false) => format!("schedule {id} is resumed{next}"),
             ("resume", true) => format!("schedule {id} was not paused{next}"),
             ("run", _) => format!("schedule {id} runs now"),
+            ("test", _) => format!(
+                "the restore test of schedule {id} runs now; `holdfast schedule list` shows its result"
+            ),
             _ => format!("schedule {id} is dropped; its backups stay"),
         };
         Self {

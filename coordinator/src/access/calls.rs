@@ -252,7 +252,8 @@ impl ControlApi for Guard {
         .with("label", &it.label)
         .with("keep", &it.keep)
         .with("keep_fulls", it.keep_fulls)
-        .target(&it.target);
+        .target(&it.target)
+        .restore_test(Some(&it.restore_test), Some(&it.restore_test_into));
         let label = it.label.clone();
         let (answer, rights) = self.run_for(rule, self.inner.create_schedule(it)).await?;
         // Otherwise the caller would believe in backups that nobody takes.
@@ -279,7 +280,8 @@ impl ControlApi for Guard {
             .with("keys", it.encryption.is_some())
             .with("recurring", it.recurring.as_deref().unwrap_or_default())
             .with("keep", it.keep.as_deref().unwrap_or_default())
-            .with("keep_fulls", it.keep_fulls.unwrap_or_default());
+            .with("keep_fulls", it.keep_fulls.unwrap_or_default())
+            .restore_test(it.restore_test.as_ref(), it.restore_test_into.as_ref());
         self.run(rule, self.inner.alter_schedule(it)).await
     }
 
@@ -288,7 +290,7 @@ impl ControlApi for Guard {
         it: v1::ControlScheduleRequest,
     ) -> Result<v1::ControlScheduleResponse, Fault> {
         let need = match it.verb.as_str() {
-            "pause" | "resume" | "run" => RunSchedule(it.schedule),
+            "pause" | "resume" | "run" | "test" => RunSchedule(it.schedule),
             _ => ChangeSchedule(it.schedule),
         };
         let rule = Rule::change("ControlSchedule", need);

@@ -149,6 +149,13 @@ impl Rule {
             .with("tables", target.tables.join(","))
     }
 
+    /// Adds the settings of a restore test to the audit entry. Their rights are checked behind the
+    /// guard, because a change may keep the scratch source without naming it.
+    pub(super) fn restore_test(self, recurring: Option<&String>, into: Option<&String>) -> Self {
+        self.with("restore_test", recurring.map_or("", String::as_str))
+            .with("restore_test_into", into.map_or("", String::as_str))
+    }
+
     /// The source that the call concerns, as far as the request and the ledger show it.
     fn source(&self, ledger: &Ledger) -> Option<String> {
         let source = match &self.need {

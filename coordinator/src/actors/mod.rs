@@ -27,6 +27,7 @@ pub(crate) mod key_watch;
 pub(crate) mod leader;
 pub(crate) mod lease_keeper;
 pub(crate) mod outage_watch;
+pub(crate) mod restore_test_clock;
 pub(crate) mod schedule_clock;
 pub(crate) mod starter;
 pub(crate) mod sweeper;

@@ -168,7 +168,7 @@ async fn run_due_schedules(core: Arc<Core>, tries: Arc<RunAttempts>) {
 }
 
 /// Returns the next regular time, or the maximum timestamp if none is found.
-fn next_of(cron: &str, after: Timestamp) -> Timestamp {
+pub(super) fn next_of(cron: &str, after: Timestamp) -> Timestamp {
     let cron = Cron::read(cron).ok();
     cron.and_then(|cron| cron.next_after(after))
         .unwrap_or(Timestamp::MAX)

@@ -94,6 +94,7 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
             .unwrap_or_default(),
         schedule: job.scheduled().map_or(0, |run| run.schedule.0),
         schedule_due: show_time(job.scheduled().map(|run| run.due)),
+        restore_test_of: job.restore_test_of().map_or(0, |id| id.0),
         expired: job.expired().iter().map(expired_view).collect(),
         damaged_objects: job.findings().objects,
         problems: texts(job, job.problems().named.iter()),

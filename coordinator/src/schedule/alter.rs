@@ -10,6 +10,7 @@ use holdfast_types::{
 
 use super::create::{next_of, read_keep};
 use super::pace::{FullsOption, Pace};
+use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
 use crate::core::Core;
 use crate::encryption::for_schedule;
@@ -28,6 +29,14 @@ pub(crate) async fn alter(
     let id = ScheduleId(request.schedule);
     let Pair { full, incremental } = core.replica.read(|ledger| Pair::find(ledger, id))?;
     let keep = read_keep(request.keep.as_deref(), request.keep_fulls)?;
+    let test = RestoreTestOptions {
+        recurring: request.restore_test.as_deref(),
+        into: request.restore_test_into.as_deref(),
+    };
+    let test = core.replica.read(|ledger| {
+        let before = ledger.restore_test(full.id);
+        test.change(ledger, &full.template.source, before, now)
+    })?;
     let mut change = ScheduleChange {
         label: request.label,
         history: request.revision_history,
@@ -96,6 +105,10 @@ pub(crate) async fn alter(
             change: keep,
         };
         core.replica.make(action).await?;
+    }
+    if let Some(change) = test {
+        let schedule = full.id;
+        (core.replica.make(Action::RestoreTest { schedule, change })).await?;
     }
     let pair = core
         .replica

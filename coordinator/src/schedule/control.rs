@@ -1,7 +1,7 @@
-//! Pausing, resuming, running and dropping schedules.
+//! Pausing, resuming, running and dropping schedules, and running their restore tests.
 
 use holdfast_client::Cron;
-use holdfast_ledger::{Action, Ledger, Outcome};
+use holdfast_ledger::{Action, Ledger, Outcome, RestoreTestChange};
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, Fault, ScheduleId, ScheduleVerb};
 
@@ -29,16 +29,21 @@ pub(crate) async fn control(
         .replica
         .read(|ledger| ledger.schedule(id).map(|record| record.cron.clone()))
         .ok_or_else(|| no_such_schedule(id))?;
-    let verb = match request.verb.as_str() {
-        "pause" => ScheduleVerb::Pause,
-        "resume" => ScheduleVerb::Resume {
+    let control = |verb| Action::ControlSchedule { schedule: id, verb };
+    let action = match request.verb.as_str() {
+        "pause" => control(ScheduleVerb::Pause),
+        "resume" => control(ScheduleVerb::Resume {
             next: next_of(&Cron::read(&cron)?, now)?,
-        },
+        }),
         "run" => {
             core.replica.read(|ledger| check_chain(ledger, id))?;
-            ScheduleVerb::RunNow
+            control(ScheduleVerb::RunNow)
         }
-        "drop" => ScheduleVerb::Drop,
+        "drop" => control(ScheduleVerb::Drop),
+        "test" => Action::RestoreTest {
+            schedule: id,
+            change: RestoreTestChange::RunNow,
+        },
         other => {
             return Err(Fault::new(
                 ErrorCode::InvalidArgument,
@@ -47,11 +52,10 @@ pub(crate) async fn control(
                     other.escape_debug()
                 ),
             )
-            .hint("use pause, resume, run or drop"));
+            .hint("use pause, resume, run, drop or test"));
         }
     };
     let before = views_of(core, &[id]).await.into_iter().next();
-    let action = Action::ControlSchedule { schedule: id, verb };
     let no_op = match core.replica.propose(action).await? {
         Outcome::Done => false,
         Outcome::NoOp => true,

@@ -1,7 +1,7 @@
 //! Creating schedules.
 
 use holdfast_client::Cron;
-use holdfast_ledger::{Action, Outcome};
+use holdfast_ledger::{Action, Outcome, RestoreTestChange};
 use holdfast_proto::v1;
 use holdfast_types::{
     Age, BackupTemplate, Cadence, ErrorCode, Fault, KeepChange, Millis, NewSchedule, ScheduleId,
@@ -9,6 +9,7 @@ use holdfast_types::{
 };
 
 use super::pace::{FullsOption, Pace};
+use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
 use crate::core::Core;
 use crate::replica::unexpected;
@@ -83,10 +84,19 @@ pub(crate) async fn create(
             existed: true,
         });
     }
+    let (recurring, into) = (
+        request.restore_test.clone(),
+        request.restore_test_into.clone(),
+    );
     let template = template(core, request, ignores_existing).await?;
+    let test = RestoreTestOptions {
+        recurring: Some(&recurring),
+        into: Some(&into),
+    };
+    let test = (core.replica).read(|ledger| test.change(ledger, &template.source, None, now))?;
     if dry_run {
         return Ok(v1::CreateScheduleResponse {
-            schedules: planned(&label, &pace, first),
+            schedules: planned(&label, &pace, first, test),
             existed: false,
         });
     }
@@ -121,11 +131,12 @@ pub(crate) async fn create(
         schedule: full,
         change: keep,
     };
-    let outcome = match core
-        .replica
-        .propose(Action::Batch(vec![action, keep]))
-        .await?
-    {
+    let mut actions = vec![action, keep];
+    actions.extend(test.map(|change| Action::RestoreTest {
+        schedule: full,
+        change,
+    }));
+    let outcome = match core.replica.propose(Action::Batch(actions)).await? {
         Outcome::Batch(outcomes) => outcomes.into_iter().next().unwrap_or(Outcome::NoOp),
         other => other,
     };
@@ -145,7 +156,12 @@ pub(crate) async fn create(
 
 /// Returns the schedules that would be created. Incrementals have no next run yet, because they
 /// wait for a full.
-fn planned(label: &str, pace: &Pace, first: Timestamp) -> Vec<v1::Schedule> {
+fn planned(
+    label: &str,
+    pace: &Pace,
+    first: Timestamp,
+    test: Option<RestoreTestChange>,
+) -> Vec<v1::Schedule> {
     let schedule = |kind: &str, cron: &Cron, next: String| v1::Schedule {
         label: label.to_owned(),
         status: "ACTIVE".to_owned(),
@@ -156,7 +172,15 @@ fn planned(label: &str, pace: &Pace, first: Timestamp) -> Vec<v1::Schedule> {
     };
     let incremental = pace.incremental.as_ref();
     let incremental = incremental.map(|cron| schedule("INCREMENTAL", cron, String::new()));
-    let full = schedule("FULL", &pace.full, first.to_string());
+    let mut full = schedule("FULL", &pace.full, first.to_string());
+    if let Some(RestoreTestChange::Set { cadence, into }) = test {
+        full.restore_test = Some(v1::RestoreTest {
+            recurrence: cadence.cron,
+            into_source: into.map(|name| name.to_string()).unwrap_or_default(),
+            next_run: cadence.next.to_string(),
+            ..v1::RestoreTest::default()
+        });
+    }
     incremental.into_iter().chain([full]).collect()
 }
 

@@ -9,6 +9,7 @@ mod create;
 mod last_incremental;
 mod overdue;
 mod pace;
+mod restore_test;
 mod view;
 
 pub(crate) use alter::alter;

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 
 use super::chain_end::ChainEnds;
 use super::overdue::{newest, overdue_since};
+use super::restore_test;
 use crate::core::Core;
 use crate::location::shown as shown_stores;
 use crate::submit;
@@ -128,6 +129,7 @@ impl<'a> Viewer<'a> {
             overdue_since: shown(overdue_since(ledger, record, now)),
             newest_backup: shown(newest(ledger, record)),
             options: v1::JobOptions::of(template.job_options.values()),
+            restore_test: restore_test::view(ledger, record, now),
         }
     }
 

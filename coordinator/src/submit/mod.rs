@@ -22,7 +22,9 @@ use crate::core::Core;
 
 pub(crate) use backup::{is_alone, open_by_any, submit_scheduled, writer};
 pub(crate) use compaction::submit_due_compaction;
-pub(crate) use restore::{restore_spec, submit_restore, whole_chain_spec};
+pub(crate) use restore::{
+    ScratchRestore, restore_spec, submit_restore, submit_scratch_restore, whole_chain_spec,
+};
 pub(crate) use schedulable::read_template;
 pub(crate) use sources::{lost_passwords, read_source, source_view};
 pub(crate) use target::{read_target, wire_target};

@@ -4,6 +4,7 @@ mod free_names;
 mod members;
 mod names;
 mod read_chain;
+mod scratch;
 
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
@@ -20,6 +21,7 @@ use self::members::{
 };
 use self::names::NewNames;
 use self::read_chain::{RestoreChain, find_chain};
+pub(crate) use self::scratch::{ScratchRestore, submit_scratch_restore};
 use super::{
     backup::identify, catch_up, earlier_job, execution_locality, job_options, own_key, part_size,
     propose, target::read_target,

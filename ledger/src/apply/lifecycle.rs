@@ -166,7 +166,13 @@ impl Apply<'_> {
                 }
                 backup.committed
             }
-            JobBody::Restore(_) => job.tasks.finishes.is_done(),
+            JobBody::Restore(_) if !job.tasks.finishes.is_done() => false,
+            JobBody::Restore(_) if spec.is_restore_test() && !job.tasks.is_dropping() => {
+                self.begin_dropping_scratch(id);
+                return true;
+            }
+            // Only a restore test has revert tasks while it runs.
+            JobBody::Restore(_) => job.tasks.reverts.is_done(),
             JobBody::Verify(verify) => match verify.findings.fault() {
                 // Every object was checked, and some are damaged.
                 Some(fault) => return self.fail_job(id, fault).is_ok(),
@@ -233,6 +239,7 @@ impl Apply<'_> {
             }
         }
         self.run_ended(id);
+        self.restore_test_ended(id);
         self.moved.insert(id);
     }
 }

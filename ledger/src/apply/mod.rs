@@ -17,6 +17,7 @@ mod lifecycle;
 mod moves;
 mod outages;
 mod reports;
+mod restore_test;
 mod retention;
 mod schedules;
 mod sources;
@@ -159,6 +160,7 @@ impl<'a> Apply<'a> {
                 due,
                 result,
             } => self.expiry_begun(*schedule, *due, result),
+            Action::RestoreTest { schedule, change } => self.change_restore_test(*schedule, change),
             Action::DropHold { hold } => self.drop_hold(*hold),
             Action::CreateSchedule {
                 schedule,

@@ -171,6 +171,7 @@ impl Apply<'_> {
         if id == full {
             self.ledger.schedules.remove(&full);
             self.ledger.keeps.remove(&full);
+            self.ledger.restore_tests.remove(&full);
         } else {
             self.schedule_mut(full)?.partner = None;
         }
@@ -392,11 +393,11 @@ impl Apply<'_> {
         }
     }
 
-    /// Checks that no schedule backs up the source.
+    /// Checks that no schedule backs up the source, or tests restores on it.
     pub(super) fn check_unscheduled(&self, source: &SourceName) -> Result<(), Fault> {
         let mut all = self.ledger.schedules.values();
         match all.find(|schedule| schedule.template.source == *source) {
-            None => Ok(()),
+            None => self.check_not_scratch(source),
             Some(schedule) => Err(Fault::new(
                 ErrorCode::FailedPrecondition,
                 format!(
@@ -465,7 +466,7 @@ fn check_label(label: &str) -> Result<(), Fault> {
 }
 
 /// Checks only the length of a cadence. The proposer validates its meaning.
-fn check_cron(cron: &str) -> Result<(), Fault> {
+pub(super) fn check_cron(cron: &str) -> Result<(), Fault> {
     if cron.is_empty() || cron.len() > MAX_CRON_BYTES {
         return Err(Fault::new(
             ErrorCode::InvalidArgument,

@@ -51,6 +51,7 @@ impl Apply<'_> {
             }
         };
         self.check_not_expiring(spec)?;
+        self.check_restore_test(spec, request)?;
         let hold = match (spec, hold_position) {
             (JobSpec::Backup(spec), Some(position)) => self.take_hold(id, hold, spec, position),
             _ => None,

@@ -51,6 +51,8 @@ pub enum InvariantId {
     /// See [`InvariantId::sentence`].
     S3,
     /// See [`InvariantId::sentence`].
+    S4,
+    /// See [`InvariantId::sentence`].
     K1,
     /// See [`InvariantId::sentence`].
     A1,
@@ -83,6 +85,7 @@ impl InvariantId {
             Self::S1 => "S1",
             Self::S2 => "S2",
             Self::S3 => "S3",
+            Self::S4 => "S4",
             Self::K1 => "K1",
             Self::A1 => "A1",
         }
@@ -127,6 +130,9 @@ impl InvariantId {
             }
             Self::S3 => {
                 "only full schedules have retention, and their expiries run one at a time in each collection"
+            }
+            Self::S4 => {
+                "a restore test has a full schedule and a scratch source, and runs one job at a time"
             }
             Self::K1 => "derived data matches the state",
             Self::A1 => "no role, token or allowed store outlives its user or its source",

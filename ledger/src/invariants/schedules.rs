@@ -1,4 +1,4 @@
-//! S1, S2, S3.
+//! S1, S2, S3, S4.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use crate::schedule::MAX_FORMER_KEYS;
 
 pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
     check_keeps(ledger, findings);
+    check_restore_tests(ledger, findings);
     let mut runs = BTreeSet::new();
     for job in ledger.jobs.values() {
         if let Some(run) = job.scheduled {
@@ -83,6 +84,29 @@ fn check_keeps(ledger: &Ledger, findings: &mut Violations) {
             let collection = job.spec.collection();
             findings.expect(InvariantId::S3, collections.insert(collection), || {
                 format!("two schedules remove chains of '{collection}' at once")
+            });
+        }
+    }
+}
+
+fn check_restore_tests(ledger: &Ledger, findings: &mut Violations) {
+    for record in ledger.restore_tests() {
+        let id = record.schedule;
+        let is_of_fulls = (ledger.schedule(id)).is_some_and(|it| it.layer == ScheduledLayer::Full);
+        let has_source = (record.into.as_ref()).is_none_or(|it| ledger.source(it).is_some());
+        findings.expect(InvariantId::S4, is_of_fulls && has_source, || {
+            format!("the restore test of schedule {id} has lost its schedule or its source")
+        });
+        let is_later = record.last_due.is_none_or(|last| last < record.next_run);
+        findings.expect(InvariantId::S1, is_later, || {
+            format!("the restore test of schedule {id} is due again at a time at which it ran")
+        });
+    }
+    let mut running = BTreeSet::new();
+    for job in ledger.unsettled_jobs() {
+        if let Some(id) = job.restore_test_of().filter(|_| !job.state.is_terminal()) {
+            findings.expect(InvariantId::S4, running.insert(id), || {
+                format!("two restore tests of schedule {id} run at once")
             });
         }
     }

@@ -73,11 +73,12 @@ enum Tag {
     Tokens = 17,
     AllowedStores = 18,
     Audit = 19,
+    RestoreTests = 22,
 }
 
 impl Tag {
     /// Every tag, with its name in errors.
-    const ALL: [(Self, &str); 19] = [
+    const ALL: [(Self, &str); 20] = [
         (Self::Head, "head"),
         (Self::Sources, "sources"),
         (Self::Workers, "workers"),
@@ -97,6 +98,7 @@ impl Tag {
         (Self::Tokens, "tokens"),
         (Self::AllowedStores, "allowed stores"),
         (Self::Audit, "audit log"),
+        (Self::RestoreTests, "restore tests"),
     ];
 
     fn from_byte(byte: u8) -> Option<Self> {

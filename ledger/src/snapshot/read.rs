@@ -24,6 +24,7 @@ use crate::job::Job;
 use crate::job_body::JobBody;
 use crate::keep::KeepRecord;
 use crate::ledger::Ledger;
+use crate::restore_test::RestoreTestRecord;
 use crate::schedule::ScheduleRecord;
 use crate::settings::Settings;
 use crate::tasks::{Chunk, Segment};
@@ -253,6 +254,11 @@ fn take(ledger: &mut Ledger, tag: Tag, payload: &Payload) -> Result<(), Fault> {
             let records: Vec<KeepRecord> = payload.decode()?;
             let records = records.into_iter().map(|record| (record.schedule, record));
             ledger.keeps.extend(records);
+        }
+        Tag::RestoreTests => {
+            let records: Vec<RestoreTestRecord> = payload.decode()?;
+            let records = records.into_iter().map(|record| (record.schedule, record));
+            ledger.restore_tests.extend(records);
         }
         Tag::FormerHolds => {
             let records: Vec<FormerHold> = payload.decode()?;

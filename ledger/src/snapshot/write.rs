@@ -60,6 +60,7 @@ impl Ledger {
         sections.records(Tag::Connections, self.connections.values())?;
         sections.records(Tag::Users, self.users.values())?;
         sections.records(Tag::Keeps, self.keeps.values())?;
+        sections.records(Tag::RestoreTests, self.restore_tests.values())?;
         sections.records(Tag::FormerHolds, self.former_holds.values())?;
         sections.records(Tag::Grants, self.access.grants.iter())?;
         sections.records(Tag::Tokens, self.tokens())?;

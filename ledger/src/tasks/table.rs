@@ -69,8 +69,18 @@ impl TaskTable {
         for step in &mut self.plans.steps {
             step.draft = None;
         }
+        self.begin_dropping(members);
+    }
+
+    /// Creates the revert tasks, which drop whatever a restore has not published.
+    pub(crate) fn begin_dropping(&mut self, members: impl IntoIterator<Item = Option<u32>>) {
         self.reverts = StepRun::new(self.next, members);
         self.next += self.reverts.len();
+    }
+
+    /// Returns whether there are revert tasks.
+    pub(crate) fn is_dropping(&self) -> bool {
+        !self.reverts.steps.is_empty()
     }
 
     /// Turns the finished plans into spans, member by member. Returns each plan's relations.

@@ -510,6 +510,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("held", held_commands(), 1),
         ("outages", waiting_commands(), 2),
         ("access", crate::access::commands(), 2),
+        ("restore-test", crate::restore_test::commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);
@@ -568,15 +569,17 @@ fn the_fixture_holds_every_action() {
             Action::RaiseLevel { .. } => 36,
             Action::Reseal { .. } => 37,
             Action::Access(_) => 38,
+            Action::RestoreTest { .. } => 39,
         }
     }
-    let mut seen = [false; 39];
+    let mut seen = [false; 40];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
         .chain(resealing_commands())
         .chain(moving_commands())
         .chain(crate::access::commands())
+        .chain(crate::restore_test::commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
         seen[number(&command.action)] = true;
@@ -586,5 +589,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 39]);
+    assert_eq!(seen, [true; 40]);
 }

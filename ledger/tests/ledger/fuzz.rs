@@ -17,7 +17,7 @@ use crate::compat::{raised, snapshot, tagged};
 use crate::findings::with_findings;
 use crate::leader::{perform, work};
 use crate::world::{World, key};
-use crate::{access, keep, secrets, specs, users};
+use crate::{access, keep, restore_test, secrets, specs, users};
 
 /// One random choice: an operation and two parameters.
 pub(crate) type Choice = (u8, u16, u16);
@@ -142,6 +142,7 @@ impl Fuzz {
             25 => self.schedule(a, b),
             26 if !crowded && b.is_multiple_of(4) => self.expire(a, b)?,
             26 if b % 8 == 1 => secrets::drawn(self.ledger(), a),
+            26 if b % 4 == 3 => restore_test::drawn(self.ledger(), self.world.now, a, b / 4),
             27 if b.is_multiple_of(2) => Action::JobWaits {
                 job: self.job(a),
                 member: (b.is_multiple_of(4)).then_some(u32::from(b / 4 % 3)),
@@ -227,6 +228,9 @@ impl Fuzz {
             if b % 16 == 3 {
                 *job = JobId(1);
             }
+        }
+        if let Some(test) = self.ledger().restore_tests().next() {
+            restore_test::make_test(&mut action, test.schedule, test.next_run);
         }
         action
     }

@@ -59,6 +59,10 @@ fn marks(ledger: &Ledger) -> Vec<String> {
     if members.flat_map(|member| &member.secret).any(is_resealed) {
         marks.push("password sealed again".into());
     }
+    let mut results = ledger.restore_tests().filter_map(|test| test.last.as_ref());
+    if results.any(|result| result.restore.is_some()) {
+        marks.push("restore test whose job ended".into());
+    }
     for schedule in ledger.schedules() {
         let last = schedule.last.as_ref();
         let shown = [
@@ -112,6 +116,7 @@ fn the_fuzz_reaches_what_is_rare() {
         "user with a role and a login",
         "verifier sealed again",
         "password sealed again",
+        "restore test whose job ended",
     ]
     .map(str::to_owned)
     .to_vec();

@@ -129,6 +129,7 @@ pub(crate) fn work(world: &World, view: &TaskView, choice: u64) -> ReportBody {
         .ledger
         .job(view.id.job)
         .is_some_and(|job| job.kind() == JobKind::Backup);
+    let test = (world.ledger.job(view.id.job)).filter(|job| job.spec().is_restore_test());
     match &view.kind {
         TaskKind::Plan if choice.is_multiple_of(5) => ReportBody::Plan {
             sequence: 0,
@@ -161,6 +162,12 @@ pub(crate) fn work(world: &World, view: &TaskView, choice: u64) -> ReportBody {
                 backup && !choice.is_multiple_of(7),
             )
         }
+        // The first member of a restore test counts all of its rows.
+        TaskKind::Finish if test.is_some() => ReportBody::Done {
+            rows: (test.filter(|_| view.member == Some(0)))
+                .map_or(RowCount(0), |job| job.counters().rows),
+            fingerprint: None,
+        },
         TaskKind::Finish | TaskKind::Revert => ReportBody::Done {
             rows: RowCount(3),
             fingerprint: None,

@@ -22,6 +22,7 @@ mod marathon;
 mod moves;
 mod outages;
 mod reports;
+mod restore_test;
 mod schedules;
 mod secrets;
 mod settling;

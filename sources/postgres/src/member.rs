@@ -42,6 +42,7 @@ mod taken;
 mod throttle;
 mod together;
 mod unreadable;
+mod wal_watch;
 
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, HoldId};

@@ -3,6 +3,7 @@
 use holdfast_types::JobOption;
 
 use super::contents::ExtraColumns;
+use super::restore_test;
 use super::session::SqlSession;
 use crate::error::SqlError;
 use crate::query::columns_of_select;
@@ -58,6 +59,8 @@ pub(super) fn columns_of(
             Ok(Some(columns_of_made_schedules()))
         }
         Statement::ShowSchedules(show) => Ok(Some(columns_of_schedules(show.is_for_backup))),
+        Statement::CreateRestoreTest(_) => Ok(Some(restore_test::created_columns())),
+        Statement::ShowRestoreTests(_) => fixed(&restore_test::COLUMNS),
         Statement::ShowSchedule(_) => Ok(Some(columns_of_schedules(false))),
         Statement::ShowCreateSchedules(_) => {
             fixed(&[("schedule_id", Int), ("create_statement", Text)])

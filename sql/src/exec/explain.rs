@@ -300,6 +300,10 @@ impl Execution<'_> {
                 ),
                 next => format!("{kind}: '{}', first at {next}", schedule.recurrence),
             });
+            if let Some(test) = schedule.restore_test {
+                let (cron, next) = (test.recurrence, test.next_run);
+                lines.push(format!("restore test: '{cron}', first at {next}"));
+            }
         }
         Ok(())
     }

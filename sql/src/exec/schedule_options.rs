@@ -7,13 +7,15 @@ use crate::syntax::expression::Str;
 use crate::syntax::words::nearest;
 
 /// The option names.
-const OPTIONS: [&str; 6] = [
+const OPTIONS: [&str; 8] = [
     "first_run",
     "on_execution_failure",
     "on_previous_running",
     "ignore_existing_backups",
     "keep",
     "keep_fulls",
+    "restore_test",
+    "restore_test_into",
 ];
 
 /// The options after WITH SCHEDULE OPTIONS. Each may appear once.
@@ -27,6 +29,10 @@ pub(super) struct ScheduleOptions {
     pub(super) keep: Option<String>,
     /// The number of full backups to keep.
     pub(super) keep_fulls: Option<u32>,
+    /// The cadence of the restore test.
+    pub(super) restore_test: Option<String>,
+    /// Its scratch source.
+    pub(super) restore_test_into: Option<String>,
 }
 
 impl ScheduleOptions {
@@ -50,6 +56,8 @@ impl ScheduleOptions {
             "on_execution_failure" => &mut self.on_failure,
             "on_previous_running" => &mut self.on_previous,
             "keep" => &mut self.keep,
+            "restore_test" => &mut self.restore_test,
+            "restore_test_into" => &mut self.restore_test_into,
             "keep_fulls" => {
                 if self.keep_fulls.is_some() {
                     return Err(twice("schedule option keep_fulls"));

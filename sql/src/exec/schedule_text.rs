@@ -54,6 +54,12 @@ pub(super) fn created(schedule: &v1::Schedule, partner: Option<&v1::Schedule>) -
     if schedule.keep_fulls > 0 {
         schedule_options.push(option("keep_fulls", &schedule.keep_fulls.to_string()));
     }
+    if let Some(test) = &fulls.restore_test {
+        schedule_options.push(option("restore_test", &test.recurrence));
+        if !test.into_source.is_empty() {
+            schedule_options.push(option("restore_test_into", &test.into_source));
+        }
+    }
     Statement::CreateSchedule(CreateSchedule {
         if_not_exists: false,
         label: Some(cron(&schedule.label)),

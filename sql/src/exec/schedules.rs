@@ -88,6 +88,8 @@ impl Execution<'_> {
             keep: requested.keep.unwrap_or_default(),
             keep_fulls: requested.keep_fulls.unwrap_or_default(),
             dry_run: false,
+            restore_test: requested.restore_test.unwrap_or_default(),
+            restore_test_into: requested.restore_test_into.unwrap_or_default(),
             options: self.job_options(options)?,
         })
     }
@@ -111,6 +113,7 @@ impl Execution<'_> {
         let mut requested = ScheduleOptions::default();
         // `Some` if a schedule should run now, and `true` if it is the one for full backups.
         let mut now: Option<bool> = None;
+        let mut tests_now = false;
         for command in &alter.commands {
             let (what, is_again) = match command {
                 ScheduleCommand::Label(label) => (
@@ -161,6 +164,10 @@ impl Execution<'_> {
                 ScheduleCommand::Execute { is_full } => {
                     ("EXECUTE IMMEDIATELY", now.replace(*is_full).is_some())
                 }
+                ScheduleCommand::ExecuteRestoreTest => (
+                    "EXECUTE RESTORE TEST IMMEDIATELY",
+                    std::mem::replace(&mut tests_now, true),
+                ),
             };
             if is_again {
                 return Err(twice(what));
@@ -176,7 +183,14 @@ impl Execution<'_> {
         request.on_previous_running = requested.on_previous;
         request.keep = requested.keep;
         request.keep_fulls = requested.keep_fulls;
+        request.restore_test = requested.restore_test;
+        request.restore_test_into = requested.restore_test_into;
         let changed = self.api().alter_schedule(request).await?.schedules;
+        if tests_now {
+            let verb = "test".to_owned();
+            let request = v1::ControlScheduleRequest { schedule, verb };
+            self.api().control_schedule(request).await?;
+        }
         let changed = match now {
             None => changed,
             Some(is_full) => self.run_now(changed, is_full).await?,
@@ -188,7 +202,7 @@ impl Execution<'_> {
     }
 
     /// Resolves a schedule name to an id. Either schedule of a pair identifies both.
-    async fn schedule_to_alter(&self, name: &ScheduleName) -> Result<u64, SqlError> {
+    pub(super) async fn schedule_to_alter(&self, name: &ScheduleName) -> Result<u64, SqlError> {
         let label = match name {
             ScheduleName::Id(id) => {
                 return id.parse().map_err(|_| {

@@ -25,6 +25,9 @@ pub(crate) enum Statement {
     CreateSchedule(CreateSchedule),
     AlterSchedule(AlterSchedule),
     ShowSchedules(ShowSchedules),
+    CreateRestoreTest(CreateRestoreTest),
+    /// `SHOW SCHEDULES FOR RESTORE TEST`, with or without a state.
+    ShowRestoreTests(Option<ScheduleState>),
     /// `SHOW SCHEDULE id`
     ShowSchedule(Expr),
     /// `SHOW CREATE SCHEDULE id`, or all schedules if `None`.
@@ -321,6 +324,17 @@ pub(crate) struct CreateSchedule {
     pub(crate) schedule_options: Vec<ScheduleOption>,
 }
 
+/// `CREATE SCHEDULE FOR RESTORE TEST`
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct CreateRestoreTest {
+    pub(crate) if_not_exists: bool,
+    /// The backup schedule whose backups are tested.
+    pub(crate) schedule: ScheduleName,
+    /// The scratch source.
+    pub(crate) into: Option<String>,
+    pub(crate) recurring: Str,
+}
+
 /// A reference to a schedule.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum ScheduleName {
@@ -347,6 +361,7 @@ pub(crate) enum ScheduleCommand {
     Execute {
         is_full: bool,
     },
+    ExecuteRestoreTest,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

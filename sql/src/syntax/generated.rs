@@ -4,10 +4,13 @@
 //! Strategies are boxed, because their types are otherwise large enough to overflow the stack in an
 //! unoptimised build.
 
+mod schedules;
+
 use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;
 
+use self::schedules::schedules;
 use super::ast::*;
 use super::expression::*;
 use super::options::{self, OptionKind, OptionTable, OptionValue, Options, Truth};
@@ -414,68 +417,6 @@ fn shows() -> BoxedStrategy<Statement> {
             }
         ),
         query().prop_map(Statement::Query),
-    ]
-    .boxed()
-}
-
-fn schedules() -> BoxedStrategy<Statement> {
-    let full = || {
-        prop_oneof![
-            Just(FullCadence::Always),
-            text().prop_map(FullCadence::Cron)
-        ]
-    };
-    let command = prop_oneof![
-        text().prop_map(ScheduleCommand::Label),
-        uris().prop_map(ScheduleCommand::Into),
-        text().prop_map(ScheduleCommand::Recurring),
-        full().prop_map(ScheduleCommand::FullBackup),
-        (name(), of(text())).prop_map(ScheduleCommand::Option),
-        any::<bool>().prop_map(|is_full| ScheduleCommand::Execute { is_full }),
-    ];
-    prop_oneof![
-        (
-            (of(text()), any::<bool>()),
-            targets(),
-            of(name()),
-            uris(),
-            options_of(&options::BACKUP),
-            text(),
-            of(full()),
-            vec((name(), of(text())), 0..3),
-        )
-            .prop_map(
-                |(
-                    (label, exists),
-                    targets,
-                    source,
-                    collection,
-                    options,
-                    recurring,
-                    full,
-                    schedule_options,
-                )| {
-                    Statement::CreateSchedule(CreateSchedule {
-                        if_not_exists: exists && label.is_some(),
-                        label,
-                        targets,
-                        source,
-                        collection,
-                        options,
-                        recurring,
-                        full,
-                        schedule_options,
-                    })
-                }
-            ),
-        (schedule_name(), vec(command, 1..4)).prop_map(|(name, commands)| {
-            Statement::AlterSchedule(AlterSchedule { name, commands })
-        }),
-        query().prop_map(|schedules| Statement::ControlSchedules {
-            verb: ScheduleVerb::Drop,
-            schedules
-        }),
-        expr().prop_map(Statement::ShowSchedule),
     ]
     .boxed()
 }

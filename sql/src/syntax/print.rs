@@ -367,12 +367,16 @@ impl Printer<'_, '_> {
         Ok(())
     }
 
+    fn schedule_name(&mut self, name: &ScheduleName) -> fmt::Result {
+        match name {
+            ScheduleName::Id(id) => self.put(id),
+            ScheduleName::Label(label) => self.text(label),
+        }
+    }
+
     fn alter_schedule(&mut self, alter: &AlterSchedule) -> fmt::Result {
         self.put("ALTER BACKUP SCHEDULE ")?;
-        match &alter.name {
-            ScheduleName::Id(id) => self.put(id)?,
-            ScheduleName::Label(label) => self.text(label)?,
-        }
+        self.schedule_name(&alter.name)?;
         self.put(" ")?;
         self.list(&alter.commands, |printer, command| match command {
             ScheduleCommand::Label(label) => {
@@ -405,6 +409,7 @@ impl Printer<'_, '_> {
             }
             ScheduleCommand::Execute { is_full: true } => printer.put("EXECUTE FULL IMMEDIATELY"),
             ScheduleCommand::Execute { is_full: false } => printer.put("EXECUTE IMMEDIATELY"),
+            ScheduleCommand::ExecuteRestoreTest => printer.put("EXECUTE RESTORE TEST IMMEDIATELY"),
         })
     }
 

@@ -7,8 +7,8 @@ use super::halt::Halt;
 use super::restore_plan::target_name;
 use crate::bounds::{SOURCE_CALL_DEADLINE, SOURCE_SCAN_DEADLINE};
 
-/// Counts and digests the loaded rows, and publishes the tables. It reports the sum, whose row
-/// count the leader compares with the checkpoints' total.
+/// Counts and digests the loaded rows, publishes the tables, and reports the sum. A restore test
+/// publishes nothing, and the ledger compares its row count with the checkpoints' total.
 pub(super) async fn finish(
     context: &TaskContext,
     spec: &RestoreSpec,
@@ -30,10 +30,12 @@ pub(super) async fn finish(
             digest: found.digest,
         });
     }
-    let doing = format!("publishing the tables on member {name}");
-    context
-        .write(&doing, SOURCE_CALL_DEADLINE, source.publish(job))
-        .await?;
+    if spec.job_options.scratch.is_none() {
+        let doing = format!("publishing the tables on member {name}");
+        context
+            .write(&doing, SOURCE_CALL_DEADLINE, source.publish(job))
+            .await?;
+    }
     context.report_done(Some(sum)).await
 }
 

@@ -137,6 +137,7 @@ async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
             LeaseReportBody::Released
         }
         Err(Halt::Failed(fault)) => {
+            let fault = fail_test_on_full_disk(task_context, fault);
             // The leader logs transient errors once for all tasks of the job.
             match fault.is_retryable() {
                 true => debug!(%lease, %fault, "task failed"),
@@ -148,6 +149,18 @@ async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
     };
     if let Err(halt) = task_context.report(&task_context.reporter(), body).await {
         debug!(%lease, ?halt, "the final report was not accepted");
+    }
+}
+
+/// Makes a full disk permanent for a restore test. Its scratch databases must be dropped at once,
+/// because an application may share the disk.
+fn fail_test_on_full_disk(task_context: &TaskContext, fault: Fault) -> Fault {
+    let grant = &task_context.grant;
+    let is_loading = grant.spec.is_restore_test() && !matches!(grant.work, Work::Revert { .. });
+    match is_loading && fault.code == ErrorCode::StorageFull {
+        true => Fault::new(ErrorCode::FailedPrecondition, fault.message)
+            .hint("a restore test needs space for a whole copy: use another scratch source"),
+        false => fault,
     }
 }
 

@@ -113,7 +113,9 @@ fn backup_of_chain(
 
 /// Notes the remains of an interrupted `DROP DATABASE`. They are unusable but still take up space.
 async fn note_half_dropped(session: &Session, backup: &LoggedBackup) -> Result<(), Fault> {
-    for name in half_dropped(session).await? {
+    // A restore drops its own databases, perhaps right now.
+    let names = half_dropped(session).await?.into_iter();
+    for name in names.filter(|name| !name.starts_with(crate::restore::HIDDEN)) {
         backup.notes.add(format!(
             "database {} is not in the backup: an interrupted DROP DATABASE left it invalid; to finish dropping it: DROP DATABASE {};",
             name.escape_debug(),

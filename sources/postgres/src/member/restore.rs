@@ -202,6 +202,11 @@ impl Restorer {
         let hidden = RestoreName::new(restore.job, selected.number);
         let facts = selected.newest()?.catalog.facts.clone();
         let (target, name) = (self.target.clone(), selected.name.as_str());
+        if let Some(mark) = restore.job_options.scratch {
+            let hidden = RestoreName::of_test(restore.job, selected.number, mark);
+            let new = DatabaseRestore::new(target, &hidden, facts, name);
+            return Ok(Destination::New(new));
+        }
         Ok(match &selected.into {
             TargetDatabase::New(_) => {
                 let look = || Box::pin(self.is_in_place(restore, selected));

@@ -9,6 +9,7 @@ use holdfast_types::{
     Fault, HoldId, JobId, KeyRange, Position, Relation, RowSum, TableName, Target,
 };
 
+use super::wal_watch::watched;
 use super::{
     PostgresMember, any_database, begin, check, compact, definitions, hold_status, holds, missing,
     read, settle, taken,
@@ -103,7 +104,8 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault> {
-        self.restorer.begin(restore, layer_reader).await
+        let beginning = self.restorer.begin(restore, layer_reader);
+        watched(self, restore, Box::pin(beginning)).await
     }
 
     async fn load(
@@ -114,9 +116,8 @@ impl LoggedSource for PostgresMember {
         layer_reader: &dyn LayerReader,
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
-        self.restorer
-            .load(restore, relation, range, layer_reader, progress)
-            .await
+        let loading = (self.restorer).load(restore, relation, range, layer_reader, progress);
+        watched(self, restore, Box::pin(loading)).await
     }
 
     async fn finish_restore(
@@ -124,7 +125,8 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
-        self.restorer.finish(restore, layer_reader).await
+        let finishing = self.restorer.finish(restore, layer_reader);
+        watched(self, restore, Box::pin(finishing)).await
     }
 
     async fn discard_restore(&self, job: JobId) -> Result<(), Fault> {

@@ -52,6 +52,7 @@ impl DatabaseRestore {
                 stages: BTreeMap::new(),
                 search_path: Some(application_path(&facts)),
                 settings: facts.common_settings(),
+                test_mark: hidden.test_mark(),
             },
             facts,
             name,
@@ -79,6 +80,11 @@ impl DatabaseRestore {
         &self.work_db.database
     }
 
+    /// Returns whether this is a scratch database of a restore test, which is never published.
+    pub(crate) fn is_test(&self) -> bool {
+        self.work_db.test_mark.is_some()
+    }
+
     /// Creates the empty hidden database, in the source's tablespace if the target has one of that
     /// name. With `owners`, its objects are assigned to their owners.
     ///
@@ -90,7 +96,12 @@ impl DatabaseRestore {
             self.occupy(&session).await?;
             return self.work_db.marks.create(&self.work_db.open().await?).await;
         }
-        self.free_name(&session).await?;
+        if self.is_test() {
+            let target = &self.work_db.target;
+            target.check_test_mark(&session, self.hidden()).await?;
+        } else {
+            self.free_name(&session).await?;
+        }
         if !self
             .work_db
             .target
@@ -101,7 +112,10 @@ impl DatabaseRestore {
             let tablespace = Some(self.facts.tablespace.as_str())
                 .filter(|name| *name != "pg_default" && tablespaces.contains(*name));
             let major = session.info().major();
-            let sql = self.facts.create(self.hidden(), major, tablespace);
+            let mut sql = self.facts.create(self.hidden(), major, tablespace);
+            if let Some(mark) = self.work_db.test_mark {
+                sql += &format!(" CONNECTION LIMIT = {mark}");
+            }
             let context = format!("cannot create database {}", self.name.escape_debug());
             run(&session, &context, &sql).await?;
         }
@@ -273,7 +287,8 @@ impl DatabaseRestore {
     }
 
     /// Creates the event triggers and drops the marks in one transaction. Afterwards the database
-    /// contains only the source's objects.
+    /// contains only the source's objects. A restore test rolls that transaction back, so that no
+    /// event trigger fires.
     ///
     /// # Errors
     /// A transient server error. An event trigger that the server permanently rejects is reported
@@ -295,6 +310,7 @@ impl DatabaseRestore {
         self.work_db
             .make_event_triggers(&session, &plan.event_triggers, progress)
             .await?;
-        run(&session, context, "COMMIT").await
+        let end = if self.is_test() { "ROLLBACK" } else { "COMMIT" };
+        run(&session, context, end).await
     }
 }

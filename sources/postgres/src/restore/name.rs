@@ -1,16 +1,20 @@
 //! The names of a restore's hidden objects.
 
-use holdfast_types::JobId;
+use holdfast_types::{JobId, ScratchMark};
 
 /// The names of one restored database's hidden objects. They depend only on the job, so any worker
 /// can derive them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreName {
     base: String,
+    test_mark: Option<ScratchMark>,
 }
 
 /// The prefix of hidden databases and schemas. Backups skip them.
 pub(crate) const HIDDEN: &str = "holdfast_restore_";
+
+/// Precedes the mark at the end of the name of a restore test's database.
+pub(super) const TEST: &str = "_test";
 
 impl RestoreName {
     /// Creates the names for the job's database with index `number`.
@@ -18,7 +22,22 @@ impl RestoreName {
     pub fn new(job: JobId, number: u32) -> Self {
         Self {
             base: format!("{HIDDEN}{job}_{number}"),
+            test_mark: None,
         }
+    }
+
+    /// Creates the names for a database of a restore test.
+    #[must_use]
+    pub(crate) fn of_test(job: JobId, number: u32, mark: ScratchMark) -> Self {
+        Self {
+            base: format!("{HIDDEN}{job}_{number}{TEST}{mark}"),
+            test_mark: Some(mark),
+        }
+    }
+
+    /// Returns the mark, if the database belongs to a restore test.
+    pub(super) fn test_mark(&self) -> Option<ScratchMark> {
+        self.test_mark
     }
 
     /// Returns the database's name while it is being loaded.

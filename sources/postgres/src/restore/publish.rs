@@ -58,6 +58,9 @@ impl DatabaseRestore {
         &self,
         session: &Session,
     ) -> Result<Option<String>, Fault> {
+        if self.is_test() {
+            return Ok(None);
+        }
         if self.is_in_place() {
             return self.check_in_place(session).await.map(Some);
         }
@@ -270,19 +273,6 @@ impl DatabaseRestore {
         ));
         Ok(())
     }
-
-    /// Drops the hidden database if it exists. A published database is kept.
-    ///
-    /// # Errors
-    /// The server returns an error.
-    pub async fn discard(&self) -> Result<(), Fault> {
-        let session = self.work_db.target.maintenance().await?;
-        let target = &self.work_db.target;
-        if self.is_in_place() || !target.has_database(&session, self.hidden()).await? {
-            return Ok(());
-        }
-        target.drop_hidden(&session, self.hidden()).await
-    }
 }
 
 impl super::Target {
@@ -326,7 +316,7 @@ impl super::Target {
 
 /// Terminates the sessions in a database that the role may terminate. This saves time, because a
 /// rename waits a tenth of a second between its checks for sessions.
-async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
+pub(super) async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
     let sql = format!(
         "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity \
          WHERE datname = {} AND pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker' \

@@ -221,7 +221,8 @@ impl WorkDatabase {
 
     /// Wraps `sql` so that the database temporarily has its final name, which some extensions,
     /// checks and functions read. The name is reverted in the same transaction, so no other session
-    /// sees it. A database that already has the name is renamed for the duration.
+    /// sees it. A database that already has the name is renamed for the duration. A restore test
+    /// never touches such a database, and its statement then fails.
     pub(super) fn under_final_name(&self, session: &Session, sql: &str) -> Option<String> {
         let name = self.name.as_ref().filter(|name| **name != self.database)?;
         if !session.info().superuser {
@@ -232,6 +233,10 @@ impl WorkDatabase {
         let rename = |from: &str, to: &str| {
             format!("UPDATE pg_catalog.pg_database SET datname = {to} WHERE datname = {from};\n")
         };
+        if self.test_mark.is_some() {
+            let (there, back) = (rename(&hidden, &name), rename(&name, &hidden));
+            return Some(format!("{there}{sql}\n{back}"));
+        }
         Some(format!(
             "{}{}{sql}\n{}{}",
             rename(&name, &aside),

@@ -111,6 +111,7 @@ impl TableRestore {
                     .collect(),
                 search_path: Some(application_path(&facts)),
                 settings: facts.common_settings(),
+                test_mark: None,
             },
             hidden,
             facts,
@@ -427,24 +428,6 @@ impl TableRestore {
             }
         }
         Ok(())
-    }
-
-    /// Discards the restore. Succeeds if there is nothing to discard. Published tables remain.
-    ///
-    /// # Errors
-    /// Any server error.
-    pub async fn discard(&self) -> Result<(), Fault> {
-        let context = "cannot discard the restored tables";
-        let maintenance = self.work_db.target.maintenance().await?;
-        self.drop_scratch(&maintenance).await?;
-        let session = self.work_db.open().await?;
-        let mut sql = "BEGIN;\n".to_owned();
-        for stage in self.stages.values() {
-            sql += &format!("DROP SCHEMA IF EXISTS {} CASCADE;\n", quote(stage));
-        }
-        sql += &self.work_db.marks.drop_statement();
-        sql += "\nCOMMIT";
-        run(&session, context, &sql).await
     }
 }
 

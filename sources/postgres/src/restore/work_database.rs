@@ -11,7 +11,7 @@ use crate::identifier::literal;
 use crate::schema::{OrderedStep, Step};
 use crate::session::Session;
 use crate::text_row::{ask, run};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, ScratchMark};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of tables per query.
@@ -32,6 +32,8 @@ pub(super) struct WorkDatabase {
     pub(super) search_path: Option<String>,
     /// The database's settings that apply to all roles.
     pub(super) settings: Vec<Setting>,
+    /// The mark, if this is a scratch database of a restore test.
+    pub(super) test_mark: Option<ScratchMark>,
 }
 
 /// Properties of a table before its indexes are built.

@@ -37,6 +37,8 @@ pub struct PlanOptions {
     pub publications: bool,
     /// Whether to create subscriptions (disabled, as pg_dump writes them).
     pub subscriptions: bool,
+    /// Whether this is a restore test. Its planning tries no statements in other databases.
+    pub is_test: bool,
     /// How names are resolved.
     pub lookups: Lookups,
 }
@@ -50,6 +52,7 @@ impl Default for PlanOptions {
             tablespaces: BTreeSet::new(),
             publications: true,
             subscriptions: true,
+            is_test: false,
             lookups: Lookups::default(),
         }
     }

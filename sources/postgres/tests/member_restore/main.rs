@@ -15,6 +15,7 @@ mod newer;
 mod noted;
 mod options;
 mod plan;
+mod scratch;
 mod store;
 mod tables;
 mod together;

@@ -1,6 +1,8 @@
 //! Parts are loaded exactly once, despite any interruption.
 
-use crate::support::{Backup, Table, Watch, load, restore_of, run, session, stream_of, target};
+use crate::support::{
+    Backup, Table, Watch, discard, load, restore_of, run, session, stream_of, target,
+};
 use futures::{StreamExt, stream};
 use holdfast_postgres::restore::{DatabaseRestore, LoadOutcome, RestoreName};
 use holdfast_postgres::sequences::{self, SequenceMode};
@@ -51,7 +53,7 @@ async fn two_workers_with_one_part_load_it_once() {
     );
     assert_eq!(count(server, &restore), "5000");
     drop((one, other));
-    restore.discard().await.expect("discarded");
+    discard(server, 401).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,7 +85,7 @@ async fn a_part_that_breaks_off_leaves_nothing_and_its_session_can_go_on() {
     .await;
     assert_eq!(loaded, Ok(LoadOutcome::Loaded { rows: 5000 }));
     assert_eq!(count(server, &restore), "5000");
-    restore.discard().await.expect("discarded");
+    discard(server, 402).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -104,7 +106,7 @@ async fn no_value_is_in_an_error() {
     .await;
     let fault = fault.expect_err("a class is no text search configuration");
     assert!(!fault.to_string().contains("pg_class"), "{fault}");
-    restore.discard().await.expect("discarded");
+    discard(server, 403).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -115,7 +117,7 @@ async fn every_load_that_a_check_rejected_is_tried_again() {
     assert_eq!(both, (Ok(true), Ok(true)));
     assert_eq!(restore.put_checks_off("late").await, Ok(true));
     assert_eq!(restore.put_checks_off("late").await, Ok(false));
-    restore.discard().await.expect("discarded");
+    discard(server, 431).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -130,7 +132,7 @@ async fn a_check_that_cannot_be_removed_is_an_error() {
     );
     let fault = restore.put_checks_off("a").await.expect_err("refused");
     assert!(fault.message.ends_with("(P0001)"), "{fault}");
-    restore.discard().await.expect("discarded");
+    discard(server, 432).await;
 }
 
 /// A source may contain rows that violate its own constraints, because a function changed later or

@@ -11,6 +11,8 @@ use holdfast_postgres::fingerprint::fingerprint;
 use holdfast_postgres::globals::DatabaseFacts;
 use holdfast_postgres::large_objects::{self, LargeObject, LargeObjectChunk};
 use holdfast_postgres::layout::{Layout, Oid};
+use holdfast_postgres::member::ScratchDirs;
+use holdfast_postgres::member::restore::Restorer;
 use holdfast_postgres::restore::{
     DatabaseRestore, IndexLimits, LoadOutcome, LoadTarget, Marks, MaterializedView, RestoreName,
     RestoreProgress, RowBlock, Target, load_noted,
@@ -281,6 +283,20 @@ pub(crate) fn restore_of(
 ) -> DatabaseRestore {
     let hidden = RestoreName::new(JobId(job), 0);
     DatabaseRestore::new(target(server), &hidden, backup.facts.clone(), name)
+}
+
+/// Discards a job's restore as a worker does. Other tests may end its sessions, so it retries.
+pub(crate) async fn discard(server: &Server, job: u64) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let scratch = ScratchDirs::new(Env::system(), directory.path().display().to_string());
+    let restorer = Restorer::new(Env::system(), dsn(server, "postgres"), scratch);
+    for _ in 0..10 {
+        match restorer.discard(JobId(job)).await {
+            Err(fault) if fault.is_retryable() => {}
+            outcome => return outcome.expect("discarded"),
+        }
+    }
+    panic!("the restore of job {job} cannot be discarded");
 }
 
 /// Runs the whole restore, from scratch or from where it stopped.

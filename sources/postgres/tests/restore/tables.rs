@@ -1,8 +1,8 @@
 //! Restores of individual tables into a live database.
 
 use crate::support::{
-    Backup, INDEX_LIMITS, Watch, contents, load_table, make_everything, schema_text, session,
-    target,
+    Backup, INDEX_LIMITS, Watch, contents, discard, load_table, make_everything, schema_text,
+    session, target,
 };
 use holdfast_env::Env;
 use holdfast_postgres::restore::{Level, RestoreName, StagedTable, TableRestore, TargetFacts};
@@ -144,7 +144,7 @@ async fn a_table_comes_back_beside_itself_under_a_new_name_and_in_another_schema
     );
     restore.publish().await.expect("published");
     restore.publish().await.expect("said once more");
-    restore.discard().await.expect("nothing to throw away");
+    discard(server, 201).await;
     let old = of("app.customer")
         .replace("customer_code_seq", "SEQ")
         .replace("app.customer_id_seq", "SEQ");
@@ -194,7 +194,7 @@ async fn tables_bring_what_they_need_into_another_database_and_can_be_killed_or_
         .await
         .expect_err("refused");
     assert!(fault.message.contains("extension citext"), "{fault}");
-    lacking.discard().await.expect("discarded");
+    discard(server, 205).await;
     assert_eq!(
         server.psql(
             &bare,
@@ -231,7 +231,7 @@ async fn tables_bring_what_they_need_into_another_database_and_can_be_killed_or_
             .expect("a way out")
             .contains("skip_missing_foreign_keys")
     );
-    refused.discard().await.expect("discarded");
+    discard(server, 202).await;
     assert_eq!(empty, schema_text(server, &other, None, false));
 
     let mut kills = 0;
@@ -247,7 +247,7 @@ async fn tables_bring_what_they_need_into_another_database_and_can_be_killed_or_
             outcome = fill(&backup, &restore, &tables, &watch) => { outcome.expect("goes on"); true }
         };
         if kills == 3 {
-            restore.discard().await.expect("discarded");
+            discard(server, 203).await;
             assert_eq!(empty, schema_text(server, &other, None, false));
         }
         kills += 1;
@@ -298,5 +298,5 @@ async fn tables_bring_what_they_need_into_another_database_and_can_be_killed_or_
         .await
         .expect_err("taken");
     assert!(fault.message.contains("already"), "{fault}");
-    again.discard().await.expect("discarded");
+    discard(server, 204).await;
 }

@@ -2,7 +2,7 @@
 //! are reported.
 
 use crate::support::{
-    Backup, Watch, contents, hidden_databases, restore_of, run, run_with, schema_text,
+    Backup, Watch, contents, discard, hidden_databases, restore_of, run, run_with, schema_text,
 };
 use holdfast_env::Env;
 use holdfast_postgres::dsn::Dsn;
@@ -258,7 +258,7 @@ async fn a_restore_takes_the_place_of_an_empty_database_and_of_no_other() {
     let fault = run(&backup, &restore, &watch).await.expect_err("taken");
     assert_eq!(fault.code, ErrorCode::AlreadyExists, "{fault}");
     server.psql(&late, "SELECT FROM theirs");
-    restore.discard().await.expect("discarded");
+    discard(server, 608).await;
     assert!(!hidden_databases(server).contains("_608_"));
 }
 
@@ -284,7 +284,7 @@ async fn a_restore_with_a_subscription_can_be_thrown_away() {
         .expect("the rest");
     let made = "SELECT count(*) FROM pg_subscription WHERE subname = 'listens'";
     assert_eq!(server.psql("postgres", made), "2");
-    restore.discard().await.expect("discarded");
+    discard(server, 609).await;
     assert!(!hidden_databases(server).contains("_609_"));
     assert_eq!(server.psql("postgres", made), "1");
     server.psql(

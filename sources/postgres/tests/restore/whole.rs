@@ -1,8 +1,8 @@
 //! Restores of whole databases.
 
 use crate::support::{
-    Backup, Watch, contents, data_session, hidden_databases, make_everything, restore_of, run,
-    run_or_die, schema_text, sums,
+    Backup, Watch, contents, data_session, discard, hidden_databases, make_everything, restore_of,
+    run, run_or_die, schema_text, sums,
 };
 use holdfast_postgres::fingerprint::fingerprint;
 use holdfast_postgres::schema::{Plan, PlanOptions};
@@ -48,7 +48,7 @@ async fn every_kind_of_object_comes_back_under_another_name_while_the_original_l
     );
     let again = restore.publish(true, true, &watch).await;
     again.expect("said once more");
-    restore.discard().await.expect("nothing to throw away");
+    discard(server, 101).await;
     assert_eq!(
         server
             .psql(&name, "SELECT count(*) FROM app.customer")
@@ -75,9 +75,8 @@ async fn a_restore_killed_at_any_step_goes_on_or_leaves_nothing() {
         }
         kills += 1;
         if kills == 5 || kills == 12 {
-            let restore = restore_of(server, &backup, 102, &name);
-            restore.discard().await.expect("discarded");
-            restore.discard().await.expect("nothing left to discard");
+            discard(server, 102).await;
+            discard(server, 102).await;
             assert!(!hidden_databases(server).contains("_102_"));
         }
     }

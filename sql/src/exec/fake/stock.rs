@@ -80,6 +80,20 @@ pub(super) fn schedules() -> Vec<v1::Schedule> {
         keep: "30d".to_owned(),
         keep_fulls: 8,
         overdue_since: "2026-12-01T00:00:00Z".to_owned(),
+        restore_test: Some(v1::RestoreTest {
+            recurrence: "@weekly".to_owned(),
+            into_source: "staging".to_owned(),
+            last: Some(v1::RestoreTestResult {
+                job: 8,
+                duration_seconds: 1.5,
+                error: Some(v1::Fault {
+                    message: "an object is damaged".to_owned(),
+                    ..v1::Fault::default()
+                }),
+                ..v1::RestoreTestResult::default()
+            }),
+            ..v1::RestoreTest::default()
+        }),
         ..v1::Schedule::default()
     };
     let incremental = v1::Schedule {
@@ -93,6 +107,7 @@ pub(super) fn schedules() -> Vec<v1::Schedule> {
         on_previous_running: "wait".to_owned(),
         running: Vec::new(),
         overdue_since: String::new(),
+        restore_test: None,
         ..full.clone()
     };
     vec![incremental, full]

@@ -232,3 +232,51 @@ async fn job_options_reach_the_request_by_name() {
         .await;
     assert!(error.message.contains("control character"), "{error:?}");
 }
+
+#[tokio::test]
+async fn restore_tests_are_requested_and_shown() {
+    let scene = Scene::new(FakeCluster::new());
+    for (sql, part) in [
+        (
+            "CREATE SCHEDULE FOR BACKUP INTO 'u' RECURRING '@daily' WITH SCHEDULE OPTIONS restore_test = 'weekly', restore_test_into = 's'",
+            r#"restore_test: "weekly", restore_test_into: "s""#,
+        ),
+        (
+            "CREATE SCHEDULE FOR RESTORE TEST OF SCHEDULE 5 INTO SOURCE s RECURRING '@daily'",
+            r#"restore_test: Some("@daily"), restore_test_into: Some("s")"#,
+        ),
+        (
+            "ALTER BACKUP SCHEDULE 70 SET SCHEDULE OPTION restore_test = 'never'",
+            r#"restore_test: Some("never"), restore_test_into: None"#,
+        ),
+        (
+            "ALTER BACKUP SCHEDULE 70 EXECUTE RESTORE TEST IMMEDIATELY",
+            r#"schedule: 70, verb: "test""#,
+        ),
+    ] {
+        let asked = scene.asks(sql).await;
+        assert!(asked.contains(part), "{sql}: {asked}");
+    }
+    let again = "FOR RESTORE TEST OF SCHEDULE 'nightly' RECURRING '@daily'";
+    let error = scene.error(&format!("CREATE SCHEDULE {again}")).await;
+    assert_eq!(error.state, "42710");
+    let skipped = format!("CREATE SCHEDULE IF NOT EXISTS {again}");
+    assert!(scene.rows(&skipped).await.rows.is_empty());
+
+    let shown = scene
+        .rows("SELECT schedule_id, result, duration, error, last_pass FROM [SHOW SCHEDULES FOR RESTORE TEST]")
+        .await;
+    let expected = [
+        Value::Int(70),
+        Value::text("FAILED"),
+        Value::Interval(1_500_000),
+        Value::text("an object is damaged"),
+        Value::Null,
+    ];
+    assert_eq!(shown.rows, [expected]);
+    let paused = scene.rows("SHOW PAUSED SCHEDULES FOR RESTORE TEST").await;
+    assert!(paused.rows.is_empty());
+    let created = scene.rows("SHOW CREATE SCHEDULE 71").await;
+    let options = "restore_test = '@weekly', restore_test_into = 'staging'";
+    assert!(matches!(&created.rows[0][1], Value::Text(sql) if sql.ends_with(options)));
+}

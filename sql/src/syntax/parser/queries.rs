@@ -259,6 +259,7 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
             | Statement::ShowBackup(_)
             | Statement::ShowJobs(_)
             | Statement::ShowSchedules(_)
+            | Statement::ShowRestoreTests(_)
             | Statement::ShowSchedule(_)
             | Statement::ShowCreateSchedules(_)
             | Statement::ShowConnections(_)

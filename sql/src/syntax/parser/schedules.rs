@@ -4,8 +4,8 @@ use super::jobs::one_row;
 use super::{ParseResult, Parser};
 use crate::error::SqlError;
 use crate::syntax::ast::{
-    AlterSchedule, CreateSchedule, FullCadence, ScheduleCommand, ScheduleName, ScheduleOption,
-    ScheduleState, ScheduleVerb, ShowSchedules, Statement,
+    AlterSchedule, CreateRestoreTest, CreateSchedule, FullCadence, ScheduleCommand, ScheduleName,
+    ScheduleOption, ScheduleState, ScheduleVerb, ShowSchedules, Statement,
 };
 use crate::syntax::expression::Expr;
 use crate::syntax::options::{self, Options};
@@ -20,6 +20,14 @@ impl Parser<'_> {
             true => None,
             false => Some(self.text("a label")?),
         };
+        if self.peek_is(0, "FOR") && self.peek_is(1, "RESTORE") {
+            if label.is_some() {
+                let error = SqlError::syntax("a restore test has no label of its own");
+                let error = error.hint("leave it out: the test belongs to its backup schedule");
+                return Err(self.point_at(error, start));
+            }
+            return self.create_restore_test(if_not_exists);
+        }
         if if_not_exists && label.is_none() {
             let error = SqlError::syntax("IF NOT EXISTS needs a label to look for");
             return Err(self.point_at(error, start));
@@ -70,6 +78,22 @@ impl Parser<'_> {
         }))
     }
 
+    fn create_restore_test(&mut self, if_not_exists: bool) -> ParseResult<Statement> {
+        self.expect("FOR RESTORE TEST OF SCHEDULE")?;
+        let schedule = self.schedule_name()?;
+        let into = match self.phrase("INTO", "SOURCE")? {
+            true => Some(self.name("the name of a source")?),
+            false => None,
+        };
+        self.expect("RECURRING")?;
+        Ok(Statement::CreateRestoreTest(CreateRestoreTest {
+            if_not_exists,
+            schedule,
+            into,
+            recurring: self.text("a cron expression such as '@weekly'")?,
+        }))
+    }
+
     fn full_cadence(&mut self) -> ParseResult<FullCadence> {
         if self.word("ALWAYS") {
             return Ok(FullCadence::Always);
@@ -96,7 +120,13 @@ impl Parser<'_> {
 
     /// Parses the rest of ALTER BACKUP SCHEDULE.
     pub(super) fn alter_schedule(&mut self) -> ParseResult<Statement> {
-        let name = match self.peek() {
+        let name = self.schedule_name()?;
+        let commands = self.list(Self::schedule_command)?;
+        Ok(Statement::AlterSchedule(AlterSchedule { name, commands }))
+    }
+
+    fn schedule_name(&mut self) -> ParseResult<ScheduleName> {
+        Ok(match self.peek() {
             TokenKind::Number(number) if number.bytes().all(|byte| byte.is_ascii_digit()) => {
                 let id = number.clone();
                 self.advance();
@@ -109,13 +139,14 @@ impl Parser<'_> {
                 self.expecting("the id or the label of a schedule");
                 return Err(self.unexpected());
             }
-        };
-        let commands = self.list(Self::schedule_command)?;
-        Ok(Statement::AlterSchedule(AlterSchedule { name, commands }))
+        })
     }
 
     fn schedule_command(&mut self) -> ParseResult<ScheduleCommand> {
         if self.word("EXECUTE") {
+            if self.phrase("RESTORE", "TEST IMMEDIATELY")? {
+                return Ok(ScheduleCommand::ExecuteRestoreTest);
+            }
             let is_full = self.word("FULL");
             self.expect("IMMEDIATELY")?;
             return Ok(ScheduleCommand::Execute { is_full });
@@ -163,6 +194,9 @@ impl Parser<'_> {
         }
         let mut is_for_backup = false;
         if self.word("FOR") {
+            if self.phrase("RESTORE", "TEST")? {
+                return Ok(Some(Statement::ShowRestoreTests(state)));
+            }
             for foreign in ["CHANGEFEED", "SQL"] {
                 if self.peek_is(0, foreign) {
                     return Err(self.point(SqlError::meaningless(
@@ -200,5 +234,29 @@ impl Parser<'_> {
             Some(statement) => Ok(statement),
             None => Err(self.unexpected()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::syntax::{Secrets, StatementDisplay, parse};
+
+    #[test]
+    fn restore_tests_are_parsed_and_printed() {
+        for sql in [
+            "CREATE SCHEDULE FOR RESTORE TEST OF SCHEDULE 7 RECURRING '@weekly'",
+            "CREATE SCHEDULE IF NOT EXISTS FOR RESTORE TEST OF SCHEDULE 'it''s' INTO SOURCE staging RECURRING '0 3 * * 0'",
+            "ALTER BACKUP SCHEDULE 7 SET SCHEDULE OPTION restore_test = 'daily', EXECUTE RESTORE TEST IMMEDIATELY",
+            "SHOW SCHEDULES FOR RESTORE TEST",
+            "SHOW PAUSED SCHEDULES FOR RESTORE TEST",
+        ] {
+            let statement = parse(sql).expect(sql).remove(0);
+            let printed = StatementDisplay(&statement, Secrets::Shown).to_string();
+            assert_eq!(printed, sql);
+        }
+        let labelled = "CREATE SCHEDULE 'x' FOR RESTORE TEST OF SCHEDULE 7 RECURRING '@weekly'";
+        let error = parse(labelled).expect_err("a label");
+        assert!(error.message.contains("no label"), "{error:?}");
+        assert!(parse("CREATE SCHEDULE FOR RESTORE TEST RECURRING '@weekly'").is_err());
     }
 }

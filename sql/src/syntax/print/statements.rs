@@ -3,13 +3,34 @@
 use std::fmt;
 
 use super::Printer;
-use crate::syntax::ast::{AllowedStore, Grant, ScheduleState, Scope, Statement};
+use crate::syntax::ast::{AllowedStore, CreateRestoreTest, Grant, ScheduleState, Scope, Statement};
 use crate::syntax::expression::{Query, Str};
 
 impl Printer<'_, '_> {
     fn with_name(&mut self, words: &str, name: &str) -> fmt::Result {
         write!(self.out, "{words} ")?;
         self.name(name)
+    }
+
+    fn show_schedules(&mut self, state: Option<ScheduleState>) -> fmt::Result {
+        self.put(match state {
+            None => "SHOW SCHEDULES",
+            Some(ScheduleState::Running) => "SHOW RUNNING SCHEDULES",
+            Some(ScheduleState::Paused) => "SHOW PAUSED SCHEDULES",
+        })
+    }
+
+    fn create_restore_test(&mut self, create: &CreateRestoreTest) -> fmt::Result {
+        self.put("CREATE SCHEDULE")?;
+        if create.if_not_exists {
+            self.put(" IF NOT EXISTS")?;
+        }
+        self.put(" FOR RESTORE TEST OF SCHEDULE ")?;
+        self.schedule_name(&create.schedule)?;
+        if let Some(source) = &create.into {
+            self.with_name(" INTO SOURCE", source)?;
+        }
+        self.with_text(" RECURRING", &create.recurring)
     }
 
     fn with_text(&mut self, words: &str, text: &Str) -> fmt::Result {
@@ -132,16 +153,17 @@ impl Printer<'_, '_> {
             Statement::CreateSchedule(create) => self.create_schedule(create),
             Statement::AlterSchedule(alter) => self.alter_schedule(alter),
             Statement::ShowSchedules(show) => {
-                self.put(match show.state {
-                    None => "SHOW SCHEDULES",
-                    Some(ScheduleState::Running) => "SHOW RUNNING SCHEDULES",
-                    Some(ScheduleState::Paused) => "SHOW PAUSED SCHEDULES",
-                })?;
+                self.show_schedules(show.state)?;
                 self.put(if show.is_for_backup {
                     " FOR BACKUP"
                 } else {
                     ""
                 })
+            }
+            Statement::CreateRestoreTest(create) => self.create_restore_test(create),
+            Statement::ShowRestoreTests(state) => {
+                self.show_schedules(*state)?;
+                self.put(" FOR RESTORE TEST")
             }
             Statement::ShowSchedule(id) => {
                 self.put("SHOW SCHEDULE ")?;

@@ -222,7 +222,8 @@ pub(super) async fn restore_of(
 ) -> Result<(LoggedRestore, JobLayerReader), Halt> {
     let from = &restore_member(spec, member)?.from;
     let layer_reader = JobLayerReader::of(context, from).await?;
-    let restore = restore_from(&layer_reader, spec, context.lease().task.job);
+    let mut restore = restore_from(&layer_reader, spec, context.lease().task.job);
+    restore.job_options.scratch = spec.job_options.scratch.map(|mark| mark.of_member(member));
     Ok((restore, layer_reader))
 }
 

@@ -43,6 +43,7 @@ impl Restorer {
     ) -> Result<DatabaseSchema, Fault> {
         let newest = database.newest()?;
         let options = &restore.options;
+        let is_test = restore.job_options.scratch.is_some();
         let bytes = layer_reader
             .blob(newest.layer, &newest.catalog.schema)
             .await?;
@@ -96,7 +97,8 @@ impl Restorer {
                 skip_missing_roles: options.skip_missing_roles,
                 tablespaces: usable.collect(),
                 publications: chosen.is_none(),
-                subscriptions: chosen.is_none(),
+                subscriptions: chosen.is_none() && !is_test,
+                is_test,
                 ..PlanOptions::default()
             },
             differences,

@@ -4,7 +4,7 @@ use holdfast_types::{Fault, JobId};
 
 use super::Restorer;
 use crate::identifier::{literal, quote};
-use crate::restore::{HIDDEN, REPLACED};
+use crate::restore::{HIDDEN, REPLACED, mark_in};
 use crate::session::Session;
 use crate::text_row::{ask, run};
 
@@ -22,8 +22,17 @@ impl Restorer {
         let hidden = format!(
             "SELECT datname FROM pg_catalog.pg_database WHERE starts_with(datname::text, {prefix})"
         );
-        for row in ask(&maintenance, CONTEXT, &hidden).await? {
-            let name = row.text(0);
+        let hidden = ask(&maintenance, CONTEXT, &hidden).await?;
+        let hidden: Vec<String> = hidden.iter().map(|row| row.text(0)).collect();
+        if hidden.iter().any(|name| mark_in(name).is_some()) {
+            // A restore test creates only scratch databases. Drop as many as possible.
+            let mut outcome = Ok(());
+            for name in hidden.iter().filter(|name| mark_in(name).is_some()) {
+                outcome = outcome.and(self.target.drop_test_database(&maintenance, name).await);
+            }
+            return outcome;
+        }
+        for name in hidden {
             // A replaced database was not created by the restore, so drop it only if it is still
             // empty or half dropped.
             if !name.ends_with(REPLACED)

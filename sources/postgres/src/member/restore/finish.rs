@@ -47,7 +47,7 @@ impl LoadProgress for NoProgress {
 
 impl Restorer {
     /// See [`holdfast_source::LoggedSource::finish_restore`]. Finishes the databases one after the
-    /// other, and then publishes them all.
+    /// other, and then publishes them all, unless the job is a restore test.
     ///
     /// # Errors
     /// `Corrupted` if the loaded rows differ from the backup's counts, or any error from the server
@@ -86,7 +86,9 @@ impl Restorer {
                     RelatedObjects::of(restore, database, tables, &definitions, &target)?
                 }
             };
-            finished.push((database, around));
+            if restore.job_options.scratch.is_none() {
+                finished.push((database, around));
+            }
         }
         restore.steps.begin("publishing", 0, 0);
         for (database, around) in finished {
@@ -117,6 +119,10 @@ impl Restorer {
     ) -> Result<RowSum, Fault> {
         let maintenance = self.target.maintenance().await?;
         if !self.target.has_database(&maintenance, new.hidden()).await? {
+            // The database that has the final name is not a restore test's.
+            if new.is_test() {
+                return Err(new.gone());
+            }
             // An interrupted call has already published the database. Or it is gone, which
             // publishing will report.
             return match new.published_name(&maintenance).await? {
@@ -130,6 +136,9 @@ impl Restorer {
         drop(maintenance);
         let session = new.session().await?;
         if !new.marks().exist(&session).await? {
+            if new.is_test() {
+                return Err(new.gone());
+            }
             drop(session);
             self.refuse_empty(definitions, new, new.hidden()).await?;
             return self.read_back(restore, database, new.hidden()).await;
@@ -180,7 +189,8 @@ impl Restorer {
             sequences::restore(&session, &values, to).await?;
         }
         new.after(&steps, INDEX_LIMITS, &reporter).await?;
-        let mut views = match (restore.options.schema_only, is_whole) {
+        // A restore test refreshes no view, because its query may act on other servers.
+        let mut views = match (restore.options.schema_only || new.is_test(), is_whole) {
             (false, true) => database.newest()?.catalog.matviews.clone(),
             _ => Vec::new(),
         };

@@ -274,7 +274,8 @@ async fn of_large_objects(
     }))
 }
 
-/// Reads the roles, memberships and tablespaces. They are only restored with a whole source.
+/// Reads the roles, memberships and tablespaces. They are only restored with a whole source, and
+/// never by a restore test.
 async fn globals(
     restore: &LoggedRestore,
     selection: &Selection,
@@ -282,7 +283,8 @@ async fn globals(
 ) -> Result<Option<Globals>, Fault> {
     let is_wanted = restore.job_options.globals != Scope::Without
         && restore.target == Target::Source
-        && !restore.into_existing;
+        && !restore.into_existing
+        && restore.job_options.scratch.is_none();
     let Some(database) = selection.databases.first().filter(|_| is_wanted) else {
         return Ok(None);
     };

@@ -6,9 +6,15 @@ use holdfast_types::{ExclusionPatterns, Fault, Globals, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::{LayerCatalog, SelectedDatabase, TargetDatabase};
-use crate::layout::Oid;
+use crate::layout::{Handling, Oid, WholeReason};
 use crate::restore::Finding;
 use crate::schema::{Archive, Entry, EntryId, Kind};
+
+/// The extension that a restore test leaves out. It can exist in only one database of a server, and
+/// would run its jobs there.
+const PG_CRON: &str = "pg_cron";
+/// The schema of that extension's objects.
+const CRON_SCHEMA: &str = "cron";
 
 /// The objects of a database that a restore does not create.
 #[derive(Debug, Default)]
@@ -18,6 +24,8 @@ pub(super) struct SkippedObjects {
     pub(super) relations: BTreeSet<Oid>,
     /// The objects that are missing although they were not excluded, each with the reason.
     missing: Vec<(String, String)>,
+    /// Whether pg_cron is skipped.
+    skips_cron: bool,
     /// The patterns that match something.
     used: BTreeSet<String>,
     /// The exclusion patterns.
@@ -44,7 +52,11 @@ impl SkippedObjects {
         }
         without.patterns = patterns.clone();
         let is_excluding = !patterns.schemas.is_empty() || !patterns.tables.is_empty();
-        if !is_excluding && left_out.dependents.is_empty() {
+        let mut extensions = newest.catalog.facts.extensions.iter();
+        without.skips_cron = restore.job_options.scratch.is_some()
+            && *into == TargetDatabase::New(None)
+            && extensions.any(|extension| extension.name == PG_CRON);
+        if !is_excluding && left_out.dependents.is_empty() && !without.skips_cron {
             return Ok(without);
         }
         let bytes = layer_reader
@@ -82,7 +94,28 @@ impl SkippedObjects {
             }
         }
         without.use_patterns(exclude, &patterns, database, &archive);
+        if without.skips_cron {
+            without.skip_cron(&archive, newest);
+        }
         Ok(without)
+    }
+
+    /// Skips pg_cron, its tables, the privileges on its objects, and whatever depends on it.
+    fn skip_cron(&mut self, archive: &Archive, newest: &LayerCatalog) {
+        let on_schema = format!("SCHEMA \"{CRON_SCHEMA}\"");
+        let own = archive.entries.iter().filter(|entry| match entry.kind() {
+            Kind::Extension => entry.name == PG_CRON,
+            _ => entry.schema.as_deref() == Some(CRON_SCHEMA) || entry.name == on_schema,
+        });
+        let gone = archive.with_dependents(own.map(|entry| entry.id).collect());
+        let tables = archive.entries.iter();
+        let tables = tables.filter(|it| it.kind() == Kind::Table && gone.contains(&it.id));
+        self.relations.extend(tables.map(|entry| entry.oid));
+        let layouts = newest.catalog.relations.iter().map(|entry| &entry.layout);
+        let of_extension = Handling::Whole(WholeReason::ExtensionConfiguration);
+        let layouts = layouts.filter(|it| it.schema == CRON_SCHEMA && it.handling == of_extension);
+        self.relations.extend(layouts.map(|layout| layout.oid));
+        self.entries.extend(gone);
     }
 
     fn use_patterns(
@@ -122,10 +155,12 @@ impl SkippedObjects {
         }
     }
 
-    /// Returns a finding for each object that is missing although it was not excluded.
+    /// Returns a finding for each object that is skipped although it was not excluded.
     pub(super) fn findings(&self) -> impl Iterator<Item = Finding> {
         let missing = self.missing.iter();
-        missing.map(|(object, why)| Finding::missing(object, why))
+        let how = "a restore test leaves it out, with its jobs and whatever depends on it";
+        let cron = (self.skips_cron).then(|| Finding::changed(format!("extension {PG_CRON}"), how));
+        (missing.map(|(object, why)| Finding::missing(object, why))).chain(cron)
     }
 }
 

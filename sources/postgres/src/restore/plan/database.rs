@@ -41,7 +41,10 @@ impl RestoredDatabase<'_> {
     ) -> Result<Vec<Finding>, Fault> {
         let mut findings = self.of_database(place);
         findings.extend(self.of_objects(server, &self.archive.vital()).await?);
-        findings.extend(try_properties(server, self).await?);
+        // A restore test does not apply the database's properties.
+        if !self.options.is_test {
+            findings.extend(try_properties(server, self).await?);
+        }
         Ok(findings)
     }
 
@@ -67,6 +70,10 @@ impl RestoredDatabase<'_> {
         if self.name.is_empty() || self.name.len() > LONGEST_NAME {
             let why = format!("its name must have 1 to {LONGEST_NAME} bytes");
             block(why, "choose another name");
+        }
+        if self.options.is_test && !self.target.may_create_databases {
+            let why = "the role may not create the scratch database".to_owned();
+            block(why, "ALTER ROLE … CREATEDB, or use another scratch source");
         }
         // A role that may not create databases restores into an existing one, which already has a
         // locale.
@@ -122,7 +129,7 @@ impl RestoredDatabase<'_> {
         let entries = &self.archive.entries;
         let doubtful = entries.iter();
         let doubtful = doubtful.filter(|entry| doubt(entry, self.target).is_some());
-        let doubtful: Vec<&Entry> = doubtful.collect();
+        let doubtful: Vec<&Entry> = doubtful.filter(|_| !self.options.is_test).collect();
         let answers = try_objects(server, self.target, &doubtful).await?;
         let refused = answers.iter().filter(|(_, reason)| reason.is_some());
         let refused = refused.map(|(id, _)| *id).filter(|id| !vital.contains(id));

@@ -1,0 +1,135 @@
+//! Restore tests: recurring restores of a schedule's newest backup into scratch databases.
+
+use holdfast_types::{
+    ByteCount, Cadence, Fault, JobId, Millis, RowCount, ScheduleId, SourceName, Timestamp,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::catalogue::LayerRecord;
+use crate::job::Job;
+use crate::ledger::Ledger;
+use crate::schedule::ScheduleRecord;
+
+/// The restore test of a schedule or pair, and its results.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreTestRecord {
+    /// The full schedule.
+    pub schedule: ScheduleId,
+    /// The cadence: five-field cron, in UTC.
+    pub cron: String,
+    /// The scratch source. `None` means the source that the schedule backs up.
+    pub into: Option<SourceName>,
+    /// When the next test is due. Always after `last_due`, because request keys contain it.
+    pub next_run: Timestamp,
+    /// When the last test was due.
+    pub last_due: Option<Timestamp>,
+    /// The newest result.
+    pub last: Option<RestoreTestResult>,
+    /// The newest result without an error.
+    pub last_pass: Option<RestoreTestResult>,
+}
+
+/// The result of one restore test. It outlives the job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreTestResult {
+    /// When the test ended.
+    pub finished_at: Timestamp,
+    /// The restore, or `None` if it could not be submitted.
+    pub restore: Option<TestedRestore>,
+    /// Why the test did not pass.
+    pub error: Option<Fault>,
+}
+
+/// A summary of a restore test's job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TestedRestore {
+    /// The job.
+    pub job: JobId,
+    /// The time from the job's start to its end.
+    pub duration: Millis,
+    /// The backup's collection.
+    pub collection: String,
+    /// The directory of the backup's full.
+    pub chain: String,
+    /// The backup's end.
+    pub end: Timestamp,
+    /// The rows that were loaded.
+    pub rows: RowCount,
+    /// Their size.
+    pub bytes: ByteCount,
+}
+
+/// A change to a restore test. Add variants only at the end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestoreTestChange {
+    /// Creates the restore test, or changes it and keeps its results.
+    Set {
+        /// When it runs. An unchanged cadence keeps its next time.
+        cadence: Cadence,
+        /// The scratch source. `None` means the source that the schedule backs up.
+        into: Option<SourceName>,
+    },
+    /// Removes the restore test and its results. A running job continues.
+    Drop,
+    /// Makes a test due now.
+    RunNow,
+    /// Records that the leader has submitted, skipped or failed to submit a due test. The result of
+    /// a submitted test is recorded when its job ends.
+    Fire {
+        /// The time at which the test was due.
+        due: Timestamp,
+        /// The next regular time.
+        next: Timestamp,
+        /// Why the job could not be submitted.
+        error: Option<Fault>,
+    },
+}
+
+impl RestoreTestRecord {
+    /// Sets the next run, always later than the last due time.
+    pub(crate) fn run_at(&mut self, time: Timestamp) {
+        let after_last = self.last_due.map(|due| due.plus(Millis(1)));
+        self.next_run = after_last.map_or(time, |floor| floor.max(time));
+    }
+}
+
+impl Job {
+    /// For the job of a restore test, returns the full schedule whose backup it restores.
+    #[must_use]
+    pub fn restore_test_of(&self) -> Option<ScheduleId> {
+        let key = self.request().filter(|_| self.spec.is_restore_test())?;
+        key.schedule()
+    }
+}
+
+impl Ledger {
+    /// Returns all restore tests, sorted by their full schedules.
+    pub fn restore_tests(&self) -> impl Iterator<Item = &RestoreTestRecord> {
+        self.restore_tests.values()
+    }
+
+    /// Looks up the restore test of a full schedule.
+    #[must_use]
+    pub fn restore_test(&self, full: ScheduleId) -> Option<&RestoreTestRecord> {
+        self.restore_tests.get(&full)
+    }
+
+    /// Returns the unfinished job of a full schedule's restore test.
+    #[must_use]
+    pub fn running_restore_test(&self, full: ScheduleId) -> Option<&Job> {
+        self.unsettled_jobs()
+            .find(|job| job.restore_test_of() == Some(full) && !job.state().is_terminal())
+    }
+
+    /// Returns the layer that a restore test restores: the last one of the newest chain with the
+    /// schedule's collection, source and target.
+    #[must_use]
+    pub fn layer_to_test(&self, schedule: &ScheduleRecord) -> Option<&LayerRecord> {
+        let template = &schedule.template;
+        let target = template.target.normal();
+        let mut newest_first = self.catalogue.of_collection(&template.collection).rev();
+        let found = newest_first
+            .find(|layer| layer.source == template.source && layer.target.normal() == target)?;
+        self.catalogue.newest(&found.collection, &found.path.full)
+    }
+}
