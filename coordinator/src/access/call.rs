@@ -71,3 +71,10 @@ pub(crate) fn check_restore_into(source: &SourceName) -> Result<(), Fault> {
         require(&call.rights, &[Role::Restorer], Some(source.as_str()))
     })
 }
+
+/// Checks the right to use the keys that a schedule of this source stores.
+pub(crate) fn check_schedule_keys(source: &SourceName) -> Result<(), Fault> {
+    current().map_or(Ok(()), |call| {
+        require(&call.rights, &[Role::Admin], Some(source.as_str()))
+    })
+}

@@ -4,10 +4,10 @@
 //! the test's request key. The ledger records the result when the job ends, and drops the scratch
 //! databases through the job's own tasks.
 
-use holdfast_ledger::{
-    Action, LayerRecord, Ledger, RestoreTestChange, RestoreTestRecord, ScheduleRecord,
+use holdfast_ledger::{Action, LayerRecord, Ledger, RestoreTestChange, RestoreTestRecord};
+use holdfast_types::{
+    BackupTemplate, ErrorCode, Fault, RequestKey, ScheduleId, Timestamp, WorkerId,
 };
-use holdfast_types::{ErrorCode, Fault, RequestKey, ScheduleId, Timestamp, WorkerId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,6 @@ use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::plaintext::worker_of_first_release;
-use crate::schedule::{former_rings, open_keys};
 use crate::submit::{ScratchRestore, submit_scratch_restore};
 
 /// The interval between checks for due tests.
@@ -83,8 +82,7 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
 /// A restore test that is due.
 struct DueTest {
     test: RestoreTestRecord,
-    /// The incremental schedule if there is one, because only it keeps former keys.
-    schedule: ScheduleRecord,
+    template: Arc<BackupTemplate>,
     /// The layer to restore. `None` if there is no backup yet, or the test has its job already.
     layer: Option<LayerRecord>,
     older_worker: Option<WorkerId>,
@@ -102,10 +100,9 @@ impl DueTest {
         if !is_submitted && ledger.running_restore_test(full.id).is_some() {
             return None;
         }
-        let incremental = full.partner.and_then(|id| ledger.schedule(id));
         Some(Self {
             test: test.clone(),
-            schedule: incremental.unwrap_or(full).clone(),
+            template: Arc::clone(&full.template),
             layer: (ledger.layer_to_test(full).filter(|_| !is_submitted)).cloned(),
             older_worker: worker_of_first_release(ledger).cloned(),
         })
@@ -121,13 +118,12 @@ impl DueTest {
             return Err(Fault::new(ErrorCode::FailedPrecondition, message)
                 .hint("upgrade that worker, or remove it"));
         }
-        let template = &self.schedule.template;
+        let template = self.template.as_ref();
         let restore = ScratchRestore {
+            schedule: self.test.schedule,
             template,
             chain: &layer.path.full,
             end: layer.end,
-            keys: open_keys(core, template.keys.as_ref())?,
-            former_keys: former_rings(core, &self.schedule)?,
             into: self.test.into.as_ref().unwrap_or(&template.source),
             request: RequestKey::of_restore_test(self.test.schedule, self.test.next_run),
         };

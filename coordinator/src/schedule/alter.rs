@@ -1,7 +1,7 @@
 //! Changing schedules.
 
 use holdfast_client::Cron;
-use holdfast_ledger::{Action, Ledger, ScheduleRecord};
+use holdfast_ledger::{Action, Ledger, RestoreTestChange, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
     Cadence, ErrorCode, Fault, KeepChange, Locality, Pairing, ScheduleChange, ScheduleId,
@@ -12,6 +12,7 @@ use super::create::{next_of, read_keep};
 use super::pace::{FullsOption, Pace};
 use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
+use crate::access::call;
 use crate::core::Core;
 use crate::encryption::for_schedule;
 use crate::submit;
@@ -37,6 +38,10 @@ pub(crate) async fn alter(
         let before = ledger.restore_test(full.id);
         test.change(ledger, &full.template.source, before, now)
     })?;
+    // A test decrypts the backups with keys that the caller may not know.
+    if matches!(test, Some(RestoreTestChange::Set { .. })) && full.template.keys.is_some() {
+        call::check_schedule_keys(&full.template.source)?;
+    }
     let mut change = ScheduleChange {
         label: request.label,
         history: request.revision_history,

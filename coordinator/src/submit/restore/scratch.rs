@@ -1,33 +1,31 @@
 //! The submission of a restore test's job: a restore of one backup into scratch databases.
 
 use holdfast_format::RestorePlan;
-use holdfast_keys::KeyRing;
 use holdfast_proto::v1;
 use holdfast_types::{
     AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, RequestKey, RestoreSpec,
-    ScratchMark, SourceName, Target, Timestamp,
+    ScheduleId, ScratchMark, SourceName, Target,
 };
 use std::collections::BTreeSet;
 
 use super::members::check_missing;
-use super::read_chain::{RestoreChain, find_chain};
-use super::{RestoreRequest, newest_layer, plan, read, resolve_in};
+use super::read_chain::find_chain;
+use super::{newest_layer, plan, read, resolve_in};
 use crate::core::Core;
 use crate::location::{Collection, written};
+use crate::read_keys::ReadKeys;
 use crate::submit::{propose, wire_target};
 
 /// The backup that a restore test restores, and its destination.
 pub(crate) struct ScratchRestore<'a> {
-    /// The template of the schedule that took the backup.
+    /// The schedule that took the backup. Its keys open the chain.
+    pub(crate) schedule: ScheduleId,
+    /// Its template.
     pub(crate) template: &'a BackupTemplate,
     /// The directory of the backup's full.
     pub(crate) chain: &'a str,
     /// The backup's end.
     pub(crate) end: Hlc,
-    /// The schedule's current keys.
-    pub(crate) keys: Option<v1::EncryptionKeys>,
-    /// The schedule's former keys, one of which may open the chain instead.
-    pub(crate) former_keys: Vec<KeyRing>,
     /// The scratch source.
     pub(crate) into: &'a SourceName,
     pub(crate) request: RequestKey,
@@ -49,15 +47,15 @@ pub(crate) async fn submit_scratch_restore(
         target: Some(wire_target(&template.target)),
         into_source: test.into.to_string(),
         execution_locality: template.execution_locality.to_string(),
-        encryption: test.keys,
         ..v1::SubmitRestoreRequest::default()
     };
     let mut parsed = read(request, Collection::to_read(core, &from, &more_from)?)?;
+    parsed.keys = ReadKeys::Schedule(test.schedule);
     // Without the exact end, a lost manifest would let the test pass on an older backup.
     parsed.as_of = Some(AsOf::Exact(test.end));
     parsed.job_options.give_up_after = template.job_options.give_up_after;
     let now = core.env.clock.now();
-    let found = open_chain(core, &mut parsed, test.former_keys, now).await?;
+    let found = find_chain(core, &parsed, now).await?;
     let plan = plan(&found, &parsed, now)?;
     let newest = newest_layer(&found.chain, &plan)?;
     check_missing(newest, &parsed.target, &[], &ExclusionPatterns::default())?;
@@ -67,29 +65,6 @@ pub(crate) async fn submit_scratch_restore(
     make_scratch(&mut spec, databases, mark);
     propose(core, JobSpec::Restore(spec), Some(test.request), now).await?;
     Ok(())
-}
-
-/// Opens the chain with the request's keys, or else with the first former keys that work.
-async fn open_chain(
-    core: &Core,
-    parsed: &mut RestoreRequest,
-    former_keys: Vec<KeyRing>,
-    now: Timestamp,
-) -> Result<RestoreChain, Fault> {
-    let mut error = match find_chain(core, parsed, now).await {
-        Ok(found) => return Ok(found),
-        Err(fault) => fault,
-    };
-    for keys in former_keys {
-        parsed.keys = keys;
-        match find_chain(core, parsed, now).await {
-            Ok(found) => return Ok(found),
-            // These keys may work later.
-            Err(fault) if fault.is_retryable() => error = fault,
-            Err(_) => {}
-        }
-    }
-    Err(error)
 }
 
 fn databases_of(plan: &RestorePlan) -> BTreeSet<String> {

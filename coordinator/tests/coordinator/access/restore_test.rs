@@ -51,6 +51,20 @@ fn a_restore_test_needs_the_right_to_restore_on_both_sources() {
         assert_eq!(code(run.await), Some(ErrorCode::FailedPrecondition));
         let removed = restorer.alter_schedule(alter(Some("never"), None)).await;
         assert_eq!(removed.expect("removed").schedules[0].restore_test, None);
+
+        // Once the schedule has keys, only an admin may put them to use.
+        let encrypt = v1::AlterScheduleRequest {
+            encryption: Some(v1::EncryptionKeys {
+                passphrase: "only the admin knows it".to_owned(),
+                kdf: "pbkdf2-sha256".to_owned(),
+                ..Default::default()
+            }),
+            ..alter(None, None)
+        };
+        admin.alter_schedule(encrypt).await.expect("encrypted");
+        let weekly = alter(Some("weekly"), None);
+        assert_eq!(code(restorer.alter_schedule(weekly.clone()).await), DENIED);
+        admin.alter_schedule(weekly).await.expect("allowed");
         scene.handle.shutdown().await;
     });
 }
