@@ -13,7 +13,7 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
-pub use self::source_status::{HealthBySource, SourceState, SourceStatus};
+pub use self::source_status::{HealthBySource, RestoreTestState, SourceState, SourceStatus};
 use crate::ControlApi;
 
 /// The timeout for listing sources, schedules and jobs. A cluster that has just lost its leader is

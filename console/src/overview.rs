@@ -142,7 +142,9 @@ fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
             tr id={ "job-" (job.id) } {
                 td.nowrap {
                     a href={ "/jobs/" (job.id) } title=(job.description) {
-                        (ui::sentence(&job.kind.to_lowercase())) span.wide-only { " " (job.id) }
+                        @if job.restore_test_of != 0 { "Restore test" }
+                        @else { (ui::sentence(&job.kind.to_lowercase())) }
+                        span.wide-only { " " (job.id) }
                     }
                 }
                 td { (ui::source_link(&job.source)) }

@@ -20,6 +20,31 @@ pub enum SourceState {
     Protected,
 }
 
+/// The outcome of a source's restore tests. The worst comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RestoreTestState {
+    /// The last test, which ended at this time, did not pass.
+    Failed(Timestamp),
+    /// A test should have ended by now.
+    Overdue,
+    /// The first test is still to come.
+    Pending,
+    /// The last test passed at this time.
+    Passed(Timestamp),
+}
+
+impl RestoreTestState {
+    fn of(test: &v1::RestoreTest) -> Self {
+        let last = test.last.as_ref();
+        match last.and_then(|last| Some((last.passed, time(&last.finished)?))) {
+            Some((false, finished)) => Self::Failed(finished),
+            _ if !test.overdue_since.is_empty() => Self::Overdue,
+            Some((true, finished)) => Self::Passed(finished),
+            None => Self::Pending,
+        }
+    }
+}
+
 /// The protection of one source.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SourceStatus {
@@ -35,6 +60,8 @@ pub struct SourceStatus {
     pub parts: Vec<String>,
     /// When the next backup is due.
     pub next_run: Option<Timestamp>,
+    /// The worst or oldest outcome among its schedules' restore tests. `None`: they have none.
+    pub restore_test: Option<RestoreTestState>,
     /// Its problems, the most urgent first.
     pub problems: Vec<Problem>,
 }
@@ -104,7 +131,9 @@ impl Health {
             parts.clear();
         }
         let next_runs = self.schedules.iter().filter_map(|it| time(&it.next_run));
+        let tests = self.schedules.iter().flat_map(|it| &it.restore_test);
         SourceStatus {
+            restore_test: tests.map(RestoreTestState::of).min(),
             name: source.name.clone(),
             state,
             protected_until,
@@ -238,6 +267,35 @@ mod tests {
             for source in found.sources {
                 assert_eq!((source.state, source.problems.len()), (state, 0));
             }
+        }
+    }
+
+    #[test]
+    fn a_restore_test_counts_as_passed_only_if_all_are_current() {
+        use RestoreTestState::{Failed, Overdue, Passed, Pending};
+        let test = |passed: Option<bool>, finished: &str, overdue_since: &str| v1::RestoreTest {
+            overdue_since: overdue_since.to_owned(),
+            last: passed.map(|passed| v1::RestoreTestResult {
+                passed,
+                finished: finished.to_owned(),
+                ..v1::RestoreTestResult::default()
+            }),
+            ..v1::RestoreTest::default()
+        };
+        let before = time(BEFORE).expect("a time");
+        assert_eq!(by_source(&healthy()).sources[0].restore_test, None);
+        for (second, expected) in [
+            (test(Some(true), BEFORE, ""), Passed(before)),
+            (test(Some(true), BEFORE, NOW), Overdue),
+            (test(Some(false), BEFORE, NOW), Failed(before)),
+            (test(None, "", ""), Pending),
+        ] {
+            let mut health = healthy();
+            health.sources.truncate(1);
+            health.schedules[0].restore_test = Some(test(Some(true), NOW, ""));
+            health.schedules[1].restore_test = Some(second);
+            health.schedules[1].source = "bank".to_owned();
+            assert_eq!(by_source(&health).sources[0].restore_test, Some(expected));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Shows a source's status and its problems, for the overview and for the source's own page.
 
-use holdfast_client::{Level, Problem, SourceState, SourceStatus};
+use holdfast_client::{Level, Problem, RestoreTestState, SourceState, SourceStatus};
 use holdfast_types::Role;
 use maud::{Markup, html};
 
@@ -50,8 +50,15 @@ pub(crate) fn exposure(source: &SourceStatus) -> Markup {
     }
 }
 
-pub(crate) fn restore_test(_: &Context, _: &SourceStatus) -> Markup {
-    html! { span.muted { "Never tested" } }
+pub(crate) fn restore_test(cx: &Context, source: &SourceStatus) -> Markup {
+    let (tone, label, time) = match source.restore_test {
+        None => return html! { span.muted { "Not set up" } },
+        Some(RestoreTestState::Failed(time)) => (Tone::Bad, "Failed", Some(time)),
+        Some(RestoreTestState::Overdue) => (Tone::Bad, "Overdue", None),
+        Some(RestoreTestState::Pending) => (Tone::Neutral, "Not run yet", None),
+        Some(RestoreTestState::Passed(time)) => (Tone::Ok, "Passed", Some(time)),
+    };
+    html! { (ui::status(tone, label)) @if time.is_some() { " " span.muted { (cx.relative(time)) } } }
 }
 
 /// Explains why a source is not protected, if the cause lies with the source.

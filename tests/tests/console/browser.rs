@@ -112,6 +112,14 @@ async fn the_morning_look_is_true_and_every_page_is_accessible() {
     let (node, server) = shop().await;
     node.holdfast(&format!("backup bank INTO {}", node.collection("bank")));
     node.add_user("ann", "viewer");
+    node.holdfast("schedule alter nightly --prove weekly");
+    node.holdfast("schedule prove nightly");
+    eventually("the restore test passes", || async {
+        let schedules = client(&node).list_schedules().await.ok()?.schedules;
+        let test = schedules.into_iter().find_map(|it| it.restore_test)?;
+        test.last_pass.filter(|_| test.running == 0)
+    })
+    .await;
 
     // The first backup of a third source reads so slowly that it outlasts the test.
     server.psql("postgres", "CREATE DATABASE archive");

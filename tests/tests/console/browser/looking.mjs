@@ -37,7 +37,7 @@ export async function morning({ page }) {
   await page.getByText("2 of 3 sources need a look").waitFor();
   const states = await page.locator(".sources tbody tr:not(.advice) td:nth-child(-n + 2)").allInnerTexts();
   assert.deepEqual(states, ["archive", "No backup", "bank", "Not scheduled", "shop", "Protected"]);
-  assert.equal(await page.locator(".status.ok").count(), 1, "only shop is green");
+  assert.deepEqual(await page.locator(".status.ok").allInnerTexts(), ["Protected", "Passed"]);
   assert.match(await page.locator("#advice-archive").innerText(), /holdfast schedule create archive/);
   assert.match(await page.locator("#source-shop").innerText(), /last \d+ (s|min)|last <1 s/);
 
