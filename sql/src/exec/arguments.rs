@@ -71,7 +71,11 @@ impl Execution<'_> {
                 kms.push(self.text(uri)?);
             }
         }
-        let schedule = match self.option_text(options, "schedule_keys")? {
+        let schedule = match options.allows("schedule_keys") {
+            true => self.option_text(options, "schedule_keys")?,
+            false => None,
+        };
+        let schedule = match schedule {
             None => 0,
             Some(text) => text.parse().ok().filter(|id| *id != 0).ok_or_else(|| {
                 let message = "option schedule_keys needs the id of a schedule";

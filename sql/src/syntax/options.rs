@@ -99,6 +99,11 @@ impl Options {
         self.given.get(&place?)
     }
 
+    /// Returns whether the statement has this option at all.
+    pub(crate) fn allows(&self, name: &str) -> bool {
+        self.table.options.iter().any(|option| option.name == name)
+    }
+
     /// Sets an option of the table.
     pub(crate) fn set(&mut self, name: &str, value: OptionValue) {
         let place = self.table.options.iter().position(|o| o.name == name);

@@ -140,7 +140,12 @@ async fn oversized_and_unfinished_requests_end() {
 
 #[test]
 fn a_worker_has_no_console() {
-    let output = run(&["start", "--role", "worker", "--http-addr", "127.0.0.1:0"]);
+    let output = run(&[
+        "start",
+        "--role=worker",
+        "--worker-id=w",
+        "--http-addr=127.0.0.1:0",
+    ]);
     assert_ne!(output.code, 0);
     assert!(
         output.stderr.contains("a worker has no console"),
