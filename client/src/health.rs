@@ -318,8 +318,11 @@ impl Health {
 
     /// Returns the remedy for a source that has no backup yet.
     fn first_backup(&self, source: &str) -> String {
-        let mut schedules = self.schedules.iter();
-        match schedules.find(|it| it.source == source && !it.next_run.is_empty()) {
+        let mut schedules = self.schedules.iter().filter(|it| it.source == source);
+        if let Some(job) = schedules.clone().find_map(|it| it.running.first()) {
+            return format!("the first one is running: holdfast job show {job}");
+        }
+        match schedules.find(|it| !it.next_run.is_empty()) {
             Some(schedule) => format!(
                 "the first one is due at {}; to take it now: holdfast schedule run {}",
                 schedule.next_run, schedule.id

@@ -108,6 +108,8 @@ async function checkServers(signal) {
     for (const radio of page.querySelectorAll('[name="object"]')) radio.checked = radio.value === value;
     swap(page, "objects");
     filter();
+    // What the page says about the chosen time depends on whether the chosen object is gone.
+    if (chosen()?.closest(".gone")) loadContents();
   } else {
     byId("objects").append(checked);
     byId("objects").removeAttribute("data-unchecked");

@@ -300,6 +300,15 @@ mod tests {
     }
 
     #[test]
+    fn nobody_is_asked_to_start_a_first_backup_that_is_running() {
+        let mut health = healthy();
+        health.sources[0].protection.clear();
+        health.schedules[0].running = vec![9];
+        let remedy = &by_source(&health).sources[0].problems[0].remedy;
+        assert!(remedy.ends_with("holdfast job show 9"), "{remedy}");
+    }
+
+    #[test]
     fn a_source_that_is_backed_up_in_part_names_the_parts() {
         let mut health = healthy();
         health.sources[0].protection[0].target = database("a");

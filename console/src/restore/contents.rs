@@ -242,8 +242,8 @@ fn explanation(
 
 fn not_backed_up(cx: &Context, source: &str, time: Timestamp, newest: &Markup) -> Markup {
     let detail = html! {
-        "The newest backup is of " (newest) ". An incremental with history also reaches "
-        (cx.time(time)) "."
+        "The newest backup ends at " (newest) ". One more incremental makes " (cx.time(time))
+        " restorable."
         @if cx.may(Role::Operator, source) {
             (hidden("backup_key", &cx.request_key()))
             div.offer { button.button.primary type="button" data-back-up { "Back up now" } }

@@ -189,7 +189,7 @@ fn summary(
             strong { (object.name()) } " comes back as it was on " strong { (cx.time(at)) }
             " (" (cx.relative(at)) ")"
             @if new_name != object.name() { ", as " strong { (new_name) } }
-            ", in " (request.into_source)
+            ", in the source " (request.into_source)
             @for member in &request.members { " on " (member) }
             "."
         }

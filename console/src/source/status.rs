@@ -1,7 +1,7 @@
 //! Shows a source's status and its problems, for the overview and for the source's own page.
 
 use holdfast_client::{Level, Problem, RestoreTestState, SourceState, SourceStatus};
-use holdfast_types::Role;
+use holdfast_types::{Role, Timestamp};
 use maud::{Markup, html};
 
 use crate::context::Context;
@@ -67,9 +67,11 @@ pub(crate) fn advice(cx: &Context, source: &SourceStatus) -> Option<Markup> {
     let Some((problem, others)) = source.problems.split_first() else {
         return (source.state == SourceState::Unscheduled).then(|| {
             html! {
-                p { "No schedule renews all of its backups, so they grow older." }
-                @if cx.may(Role::Operator, name) {
-                    p { a href=(ui::href("/schedules/new", &[("source", name)])) { "New schedule" } }
+                p {
+                    "No schedule renews all of its backups, so they grow older. "
+                    @if cx.may(Role::Operator, name) {
+                        a href=(ui::href("/schedules/new", &[("source", name)])) { "New schedule" }
+                    }
                 }
             }
         });
@@ -83,7 +85,7 @@ pub(crate) fn advice(cx: &Context, source: &SourceStatus) -> Option<Markup> {
                 a href={ "/sources/" (ui::segment(name)) } { (others.len()) " more" }
             }
         }
-        p { (remedy(name, &problem.remedy)) }
+        p { (remedy(name, &problem.remedy, |time| cx.time(time))) }
     })
 }
 
@@ -95,20 +97,26 @@ pub(crate) fn callout(cx: &Context, source: &str, problem: &Problem) -> Markup {
     };
     let detail = html! {
         @if problem.since.is_some() { "Since " (cx.time(problem.since)) ". " }
-        (remedy(source, &problem.remedy))
+        (remedy(source, &problem.remedy, |time| cx.time(time)))
     };
     ui::callout(tone, &ui::sentence(&problem.what), detail)
 }
 
 /// Shows a remedy with its commands as code, and links to the page that does the same.
-fn remedy(source: &str, text: &str) -> Markup {
+fn remedy(source: &str, text: &str, show_time: impl Fn(Timestamp) -> Markup) -> Markup {
     let text = ui::sentence(&text.replace('`', ""));
     let clauses = text.split_inclusive([';', ',']);
     html! {
         span.remedy {
             @for clause in clauses {
                 @let (words, command, end) = split_command(clause);
-                (words) @if !command.is_empty() { code { (command) } } (end)
+                @for word in words.split_inclusive(' ') {
+                    @let bare = word.trim_end();
+                    @if let Ok(time) = bare.parse::<Timestamp>() {
+                        (show_time(time)) (&word[bare.len()..])
+                    } @else { (word) }
+                }
+                @if !command.is_empty() { code { (command) } } (end)
             }
             @if let Some((label, path)) = page_for(source, &text) { " " a href=(path) { (label) } }
         }
@@ -178,9 +186,10 @@ mod tests {
     }
 
     #[test]
-    fn commands_in_a_remedy_are_code() {
-        let shown = remedy("a", "ask <again>, or see `holdfast hold list`; wait").into_string();
-        let expected = "Ask &lt;again&gt;, or see <code>holdfast hold list</code>; wait";
+    fn commands_in_a_remedy_are_code_and_its_times_are_the_readers() {
+        let text = "ask <again> at 2026-12-27T00:00:00Z, or see `holdfast hold list`; wait";
+        let shown = remedy("a", text, |_| html! { "noon" }).into_string();
+        let expected = "Ask &lt;again&gt; at noon, or see <code>holdfast hold list</code>; wait";
         assert!(shown.contains(expected), "{shown}");
     }
 }

@@ -27,6 +27,9 @@ export async function justDropped({ page }, { table }) {
   await row(gone(page), table).filter({ hasText: "gone from the server" }).click();
   await page.getByText(/Dry run: nothing/).waitFor();
   assert.equal(await proposedName(page), "log", "its own name is free");
+  await page.goto(`/sources/shop?object=table:${table}&at=now`);
+  await page.getByText("A new backup cannot recover its later changes").waitFor();
+  await settled(page);
 
   // Both requests of a double click reach the server, even though the button prevents that.
   await page.route("**/restore", async (route) => {
