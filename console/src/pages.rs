@@ -6,6 +6,7 @@ mod job;
 pub(crate) mod jobs;
 pub(crate) mod login;
 mod new_schedule;
+mod restore_tests;
 pub(crate) mod schedules;
 mod storage_estimate;
 mod tokens;
@@ -33,6 +34,7 @@ pub(crate) fn routes() -> Router {
         )
         .route("/schedules/preview", post(new_schedule::form))
         .route("/schedules/{id}", get(schedules::show))
+        .route("/schedules/{id}/set-test", post(restore_tests::change))
         .route("/schedules/{id}/{verb}", post(schedules::control))
         .route("/collections", get(collections::list))
         .route("/collections/chains", get(collections::chains))

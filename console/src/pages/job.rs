@@ -2,7 +2,9 @@
 
 use axum::extract::Path;
 use holdfast_client::{is_terminal, v1};
-use holdfast_types::{ControlVerb, EventOutcome, JobEvent, JobState, Millis, NEXT_STEP, Role};
+use holdfast_types::{
+    AsOf, ControlVerb, EventOutcome, JobEvent, JobState, Millis, NEXT_STEP, Role,
+};
 use maud::{Markup, html};
 
 use super::{collections, jobs};
@@ -252,11 +254,7 @@ fn members(job: &v1::Job) -> Markup {
         @for member in &job.members {
             @for task in &member.running {
                 tr id={ "task-" (task.task) } {
-                    td.wrap {
-                        (ui::text(&task.relation)) small {
-                            "task " (task.task) " on " (member.name)
-                        }
-                    }
+                    td.nowrap { (task.task) " on " (member.name) }
                     td.wrap { (task.doing) @if let Some(step) = &task.step { (task_step(step)) } }
                     td { a href=(ui::href("/workers", &[("q", &task.worker)])) { (task.worker) } }
                     td.num.wide-only { (ui::duration(Millis(task.idle_ms))) " ago" }
@@ -265,12 +263,7 @@ fn members(job: &v1::Job) -> Markup {
         }
     };
     let member_columns = ["Member", "Locality|wide-only", "Progress", "Tasks|num"];
-    let task_columns = [
-        "Running task",
-        "Activity",
-        "Worker",
-        "Last progress|num wide-only",
-    ];
+    let task_columns = ["Task", "Activity", "Worker", "Last progress|num wide-only"];
     html! {
         @if !job.members.is_empty() {
             div.card { (ui::table("Members", &member_columns, member_rows)) }
@@ -288,6 +281,12 @@ fn task_step(step: &v1::TaskStep) -> Markup {
 
 fn details(cx: &Context, job: &v1::Job) -> Markup {
     let time = |time: &str| html! { @if !time.is_empty() { (cx.time(time)) } };
+    let as_of = match job.as_of.parse::<AsOf>() {
+        Ok(AsOf::Exact(position)) => cx.time(position.wall),
+        Ok(AsOf::Time(time)) => cx.time(time),
+        _ => html! { (job.as_of) },
+    };
+    let schedule = job.schedule.max(job.restore_test_of);
     let holds = html! {
         @for hold in &job.hold_standings {
             div { (ui::size(hold.wal_retained_bytes)) " on " (hold.member) }
@@ -307,11 +306,11 @@ fn details(cx: &Context, job: &v1::Job) -> Markup {
             "Path",
             html! { @if !job.path.is_empty() { code { (job.path) } } },
         ),
-        ("As of", html! { (job.as_of) }),
+        ("As of", as_of),
         (
             "Schedule",
             html! {
-                @if job.schedule != 0 { a href={ "/schedules/" (job.schedule) } { (job.schedule) } }
+                @if schedule != 0 { a href={ "/schedules/" (schedule) } { (schedule) } }
             },
         ),
         ("Owner", html! { (job.owner) }),

@@ -100,6 +100,7 @@ pub(super) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1
 /// Names a job by what it does: `Backup of shop`.
 pub(super) fn title(job: &v1::Job) -> String {
     let kind = match job.kind.as_str() {
+        _ if job.restore_test_of != 0 => "Restore test".to_owned(),
         "VERIFY" => "Verification".to_owned(),
         "EXPIRE" => "Expiry".to_owned(),
         kind => ui::sentence(&kind.to_lowercase()),

@@ -4,7 +4,7 @@ use holdfast_client::{Cron, quote_name, quote_text, v1};
 use holdfast_types::{ErrorCode, Fault, Role};
 use maud::{Markup, html};
 
-use super::storage_estimate;
+use super::{restore_tests, storage_estimate};
 use crate::context::Context;
 use crate::layout::Section;
 use crate::reply::{self, Reply};
@@ -71,6 +71,7 @@ fn request(cx: &Context, source: &str) -> v1::CreateScheduleRequest {
     let text = |name| value(cx, name).to_owned();
     let databases = cx.param("databases").split(',').map(str::trim);
     let databases = databases.filter(|name| !name.is_empty()).map(str::to_owned);
+    let (restore_test, restore_test_into) = restore_tests::chosen(cx);
     v1::CreateScheduleRequest {
         label: text("label"),
         source: source.to_owned(),
@@ -93,6 +94,8 @@ fn request(cx: &Context, source: &str) -> v1::CreateScheduleRequest {
         .to_owned(),
         ignore_existing_backups: cx.flag("existing"),
         keep: text("keep"),
+        restore_test,
+        restore_test_into,
         ..v1::CreateScheduleRequest::default()
     }
 }
@@ -139,6 +142,8 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
     let schedule_options = [
         setting("first_run", &request.first_run),
         setting("keep", &request.keep),
+        setting("restore_test", &request.restore_test),
+        setting("restore_test_into", &request.restore_test_into),
         flag(request.ignore_existing_backups, "ignore_existing_backups"),
     ];
     format!(
@@ -176,12 +181,11 @@ async fn render(cx: &Context, error: Option<&Fault>) -> Reply {
         );
         return Err(fault.hint("ask an admin for it").into());
     }
-    let mut sources = cx.api.list_sources().await?.sources;
-    sources.retain(|source| cx.may(Role::Operator, &source.name));
-    let chosen = sources
-        .iter()
-        .find(|source| source.name == cx.param("source"));
-    let body = match chosen.or(sources.first()) {
+    let sources = cx.api.list_sources().await?.sources;
+    let mut offered: Vec<&v1::Source> = sources.iter().collect();
+    offered.retain(|source| cx.may(Role::Operator, &source.name));
+    let chosen = offered.iter().find(|it| it.name == cx.param("source"));
+    let body = match chosen.or(offered.first()) {
         None => html! {
             div.card {
                 (ui::empty(
@@ -233,9 +237,10 @@ fn controls(
     source: &v1::Source,
     stores: &[String],
 ) -> Markup {
-    let names = sources
-        .iter()
-        .map(|it| (it.name.as_str(), it.name.as_str()));
+    let names = sources.iter().map(|it| it.name.as_str());
+    let names = names
+        .filter(|name| cx.may(Role::Operator, name))
+        .map(|name| (name, name));
     let input = |name: &str, placeholder: &str, list: Option<&str>| {
         html! {
             input name=(name) value=(value(cx, name)) placeholder=(placeholder) list=[list]
@@ -266,7 +271,7 @@ fn controls(
         div.fields {
             (ui::field(
                 "Back up",
-                "Cron in UTC, or a word such as @daily.",
+                "Cron in UTC, or @daily.",
                 input("recurring", "", Some("cadences")),
             ))
             (ui::field(
@@ -282,6 +287,9 @@ fn controls(
                 "An age such as 30d. Older chains are removed.",
                 input("keep", "For ever", None),
             ))
+        }
+        @if cx.may_somewhere(Role::Restorer) {
+            (restore_tests::controls(cx, sources, cx.param("test"), cx.param("scratch")))
         }
         (ui::field("Encryption", "", ui::select("encryption", cx.param("encryption"), kinds)))
         div.fields.keys {

@@ -5,7 +5,7 @@ use holdfast_client::{Cron, v1};
 use holdfast_types::{ErrorCode, Fault, Role};
 use maud::{Markup, html};
 
-use super::{collections, jobs};
+use super::{collections, jobs, restore_tests};
 use crate::context::Context;
 use crate::layout::Section;
 use crate::reply::Reply;
@@ -104,13 +104,18 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
         ..v1::ListJobsRequest::default()
     };
     let runs = cx.api.list_jobs(request).await?.jobs;
+    let sources = cx.api.list_sources().await?.sources;
     let subtitle = html! {
-        "Backs up " (describe_target(full.target.as_ref())) " of " (ui::source_link(&full.source))
+        "Backs up " (describe_target(full.target.as_ref())) " of source "
+        (ui::source_link(&full.source))
     };
     let content = html! {
         (ui::heading(&full.label, subtitle, html! {}))
         div.columns { @for schedule in pair.iter().rev() { (cadence(&cx, schedule)) } }
-        (ui::card("Settings", settings(&cx, full)))
+        div.columns {
+            (ui::card("Settings", settings(&cx, full)))
+            (restore_tests::card(&cx, full, &sources))
+        }
         (ui::card("Recent runs", jobs::table(&cx, runs.iter())))
         (ui::equivalent(&format!("SHOW CREATE SCHEDULE {id};"), ""))
     };
@@ -131,6 +136,7 @@ pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)
             own.as_str(),
             "The backup is due now. It appears under recent runs.",
         ),
+        "test" => (own.as_str(), "The restore test is due now."),
         "drop" => (
             "/schedules",
             "The schedule is dropped. Its backups are kept.",
@@ -157,7 +163,7 @@ fn state(schedule: &v1::Schedule) -> Markup {
     ui::status(tone, &ui::sentence(label))
 }
 
-fn in_words(recurrence: &str) -> String {
+pub(super) fn in_words(recurrence: &str) -> String {
     Cron::read(recurrence).map_or_else(|_| recurrence.to_owned(), |cron| cron.in_words())
 }
 
@@ -169,9 +175,14 @@ fn last_run(cx: &Context, schedule: &v1::Schedule) -> Markup {
 }
 
 pub(super) fn describe_target(target: Option<&v1::Target>) -> String {
-    let names = target.map(|it| [it.databases.as_slice(), &it.tables].concat().join(", "));
-    let names = names.filter(|names| !names.is_empty());
-    names.unwrap_or_else(|| "all databases".to_owned())
+    let target = target.cloned().unwrap_or_default();
+    match (target.databases.as_slice(), target.tables.as_slice()) {
+        ([], []) => "all databases".to_owned(),
+        ([database], _) => format!("database {database}"),
+        ([], [table]) => format!("table {table}"),
+        ([], tables) => format!("tables {}", tables.join(", ")),
+        (databases, _) => format!("databases {}", databases.join(", ")),
+    }
 }
 
 /// The card of one schedule of a pair.
@@ -289,6 +300,11 @@ pub(crate) fn run_action(cx: &Context, schedule: &v1::Schedule) -> Markup {
     action.render(cx)
 }
 
+pub(super) fn may_change(cx: &Context, schedule: &v1::Schedule) -> bool {
+    let is_own = cx.owns(&schedule.owner) && cx.may(Role::Operator, &schedule.source);
+    is_own || cx.may(Role::Admin, &schedule.source)
+}
+
 fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Markup {
     let action = |verb: &str, effect: &str| {
         let action = Action {
@@ -313,7 +329,7 @@ fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Markup {
             } @else if !schedule.waiting {
                 (action("resume", &format!("The next {kind} backup starts at its regular time.")))
             }
-            @if cx.may(Role::Admin, &schedule.source) || cx.owns(&schedule.owner) {
+            @if may_change(cx, schedule) {
                 (action("drop", match schedule.backup_type.as_str() {
                     "FULL" => "Both full and incremental backups stop. Existing ones are kept.",
                     _ => "Incremental backups stop, and fulls continue. Existing ones are kept.",

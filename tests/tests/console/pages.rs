@@ -90,6 +90,19 @@ async fn a_schedule_is_created_run_inspected_and_dropped() {
         );
     }
 
+    let test = format!("{schedule}/test");
+    assert!(!visitor.read(&schedule).await.contains(&test));
+    visitor
+        .act(&format!("{schedule}/set-test"), &[("test", "@monthly")])
+        .await;
+    visitor.act(&test, &[]).await;
+    let html = shows(&visitor, &schedule, "Passed").await;
+    assert!(visitor.read("/jobs").await.contains("Restore test of bank"));
+    node.sql(&statement_of(&html, &test));
+    let removal = [("test", "never"), ("scratch", "bank")];
+    visitor.act(&format!("{schedule}/set-test"), &removal).await;
+    assert!(visitor.read(&schedule).await.contains("Add a test"));
+
     // The statement of each dialog leads to the state that offers the next one.
     for verb in ["run", "pause", "resume"] {
         let html = visitor.read(&schedule).await;
@@ -112,6 +125,7 @@ async fn the_form_and_its_statement_create_the_same_schedule() {
         ("recurring", "30 2 1 * *"),
         ("full", "@yearly"),
         ("keep", "400d"),
+        ("test", "@monthly"),
         ("history", "1"),
         ("existing", "1"),
     ];
@@ -131,6 +145,7 @@ async fn the_form_and_its_statement_create_the_same_schedule() {
             between(&html, "<h1>", "<div class=\"actions\">"),
             between(&html, "<dt>Runs</dt>", "</dd>"),
             between(&html, "<h2>Settings", "<dt>After a failure"),
+            between(&html, "<h2>Restore test", "<dt>Next run"),
         ];
         let full = between(
             &between(&html, "<h2>Full backups", "</dl>"),

@@ -1,0 +1,153 @@
+//! The restore test of a schedule.
+
+use axum::extract::Path;
+use holdfast_client::v1;
+use holdfast_types::{Millis, Role};
+use maud::{Markup, html};
+
+use super::schedules::in_words;
+use crate::context::Context;
+use crate::reply::Reply;
+use crate::ui::{self, Action, Tone};
+
+/// The cadences that forms offer.
+const CADENCES: [(&str, &str); 4] = [
+    ("never", "Never"),
+    ("@daily", "Daily"),
+    ("@weekly", "Weekly"),
+    ("@monthly", "Monthly"),
+];
+
+/// The fields `test` and `scratch`, with the current cadence and scratch source.
+pub(super) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch: &str) -> Markup {
+    let is_custom = !test.is_empty() && CADENCES.iter().all(|(value, _)| *value != test);
+    let cadences = CADENCES
+        .into_iter()
+        .chain(is_custom.then_some((test, test)));
+    let mut scratches = vec![("", "The source itself")];
+    for name in sources.iter().map(|source| source.name.as_str()) {
+        if name == scratch || cx.may(Role::Restorer, name) {
+            scratches.push((name, name));
+        }
+    }
+    let cadence = ui::select("test", test, cadences);
+    let scratch = ui::select("scratch", scratch, scratches);
+    html! {
+        div.fields {
+            (ui::field("Test a restore", "Restores the newest backup.", cadence))
+            (ui::field("Test on", "A spare server is best.", scratch))
+        }
+    }
+}
+
+/// Returns the cadence and the scratch source of a form. Both are empty if there is no test.
+pub(super) fn chosen(cx: &Context) -> (String, String) {
+    match cx.param("test") {
+        "" | "never" => Default::default(),
+        cadence => (cadence.to_owned(), cx.param("scratch").to_owned()),
+    }
+}
+
+pub(super) async fn change(cx: Context, Path(id): Path<String>) -> Reply {
+    let schedule = super::parse_id("schedule", &id)?;
+    let (cadence, scratch) = chosen(&cx);
+    let request = v1::AlterScheduleRequest {
+        schedule,
+        restore_test: Some(cadence),
+        restore_test_into: Some(scratch),
+        ..v1::AlterScheduleRequest::default()
+    };
+    cx.api.alter_schedule(request).await?;
+    Ok(cx.redirect(
+        &format!("/schedules/{schedule}"),
+        "The schedule is changed.",
+    ))
+}
+
+/// The card on the page of a pair, whose full schedule has the test.
+pub(super) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Markup {
+    let content = html! {
+        @if let Some(test) = &full.restore_test { (facts(cx, test)) }
+        @else { p.pad.muted { "None. Only a test shows that these backups can be restored." } }
+        div.actions { (run_action(cx, full)) (change_action(cx, full, sources)) }
+    };
+    ui::card("Restore test", content)
+}
+
+fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
+    let state = match &test.last {
+        Some(last) if !last.passed => ui::status(Tone::Bad, "Failed"),
+        _ if !test.overdue_since.is_empty() => ui::status(Tone::Bad, "Overdue"),
+        Some(_) => ui::status(Tone::Ok, "Passed"),
+        None => ui::status(Tone::Neutral, "No result yet"),
+    };
+    let error = test.last.as_ref().and_then(|last| last.error.as_ref());
+    let result = html! {
+        (state)
+        @if let Some(last) = &test.last {
+            " " (cx.relative(&last.finished))
+            @if last.job != 0 { " · " a href={ "/jobs/" (last.job) } { "details" } }
+        }
+        @if let Some(error) = error { div.muted { (error.message) } }
+    };
+    let last_pass = html! {
+        @if let Some(pass) = &test.last_pass {
+            @let duration = ui::duration(Millis((pass.duration_seconds * 1000.0) as u64));
+            (cx.time(&pass.finished))
+            div.muted { (ui::count(pass.rows)) " rows, " (ui::size(pass.bytes)) " in " (duration) }
+        }
+    };
+    let running = html! { @if test.running != 0 { (ui::job_link(test.running)) } };
+    let scratch = html! {
+        @if test.into_source.is_empty() { "The source itself" }
+        @else { (ui::source_link(&test.into_source)) }
+    };
+    ui::facts([
+        ("Result", result),
+        ("Running", running),
+        ("Last pass", last_pass),
+        ("Runs", html! { (in_words(&test.recurrence)) }),
+        ("Next run", cx.time(&test.next_run)),
+        ("Tests on", scratch),
+    ])
+}
+
+fn run_action(cx: &Context, full: &v1::Schedule) -> Markup {
+    let is_idle = (full.restore_test.as_ref()).is_some_and(|test| test.running == 0);
+    if !is_idle || full.status != "ACTIVE" || !cx.may(Role::Operator, &full.source) {
+        return html! {};
+    }
+    let id = full.id;
+    let action = Action {
+        label: "Test now",
+        title: "Start the test",
+        effect: "The newest backup is restored under a scratch name, checked and dropped.",
+        path: &format!("/schedules/{id}/test"),
+        sql: &format!("ALTER BACKUP SCHEDULE {id} EXECUTE RESTORE TEST IMMEDIATELY;"),
+        ..Action::default()
+    };
+    action.render(cx)
+}
+
+fn change_action(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Markup {
+    if !super::schedules::may_change(cx, full) || !cx.may(Role::Restorer, &full.source) {
+        return html! {};
+    }
+    let (id, test) = (full.id, full.restore_test.clone().unwrap_or_default());
+    let action = Action {
+        label: match full.restore_test {
+            Some(_) => "Change",
+            None => "Add a test",
+        },
+        title: "Set the restore test",
+        effect: "The server that it restores to needs room for a copy of the data.",
+        path: &format!("/schedules/{id}/set-test"),
+        template: &format!(
+            "ALTER BACKUP SCHEDULE {id} SET SCHEDULE OPTION restore_test = {{test:text}}, \
+             SET SCHEDULE OPTION restore_test_into = {{scratch:text}};"
+        ),
+        fields: controls(cx, sources, &test.recurrence, &test.into_source),
+        ..Action::default()
+    };
+    action.render(cx)
+}
