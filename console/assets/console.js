@@ -69,7 +69,8 @@
   function showStale(reason) {
     const banner = document.getElementById("connection");
     root.toggleAttribute("data-stale", Boolean(reason));
-    const text = reason && `${reason} This page shows the state at ${updated.toLocaleTimeString()}.`;
+    const time = updated.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "long" });
+    const text = reason && `${reason} This page shows the state of ${time}.`;
     if (banner.textContent !== text) banner.textContent = text;
   }
 
@@ -174,6 +175,7 @@
     const kinds = {
       name: (text) => quote(text, '"'),
       text: (text) => quote(text, "'"),
+      word: (text) => text,
       secret: () => "'*****'",
     };
     block.querySelector("code").textContent = block.dataset.template

@@ -52,7 +52,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         title: "Create the token",
         effect: "A token lets a program act with one role. Its secret is shown once.",
         path: "/tokens/create",
-        template: "CREATE TOKEN {name:name} WITH ROLE {role:name}[ ON SOURCE {source:name}] \
+        template: "CREATE TOKEN {name:name} WITH ROLE {role:word}[ ON SOURCE {source:name}] \
                    EXPIRES IN {lifetime:text};",
         fields: html! {
             div.fields {

@@ -159,7 +159,7 @@ fn actions(cx: &Context, user: &str, role_controls: &Markup) -> Markup {
         title: "Grant the role",
         effect: &format!("The role takes effect at once, also in open sessions of {user}."),
         path: &path("grant"),
-        template: "GRANT {role:name}[ ON SOURCE {source:name}] TO {user:name};",
+        template: "GRANT {role:word}[ ON SOURCE {source:name}] TO {user:name};",
         fields: html! { input type="hidden" name="user" value=(user); (role_controls) },
         ..Action::default()
     };

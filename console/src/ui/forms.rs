@@ -81,8 +81,8 @@ pub(crate) struct Action<'a> {
     pub(crate) path: &'a str,
     pub(crate) sql: &'a str,
     /// Replaces `sql` if the statement depends on `fields`. The script fills in `{field:name}` as
-    /// an identifier, `{field:text}` as a string and `{field:secret}` as asterisks. It leaves out
-    /// a part in `[ ]` whose field is empty.
+    /// an identifier, `{field:text}` as a string, `{field:word}` as the keyword of a menu, and
+    /// `{field:secret}` as asterisks. It leaves out a part in `[ ]` whose field is empty.
     pub(crate) template: &'a str,
     /// Further controls of the form.
     pub(crate) fields: Markup,
@@ -95,7 +95,7 @@ impl Action<'_> {
         let digest = Digest::of(self.path.as_bytes()).to_string();
         let id = format!("action-{digest:.12}");
         // Without script, the statement shows the names of its fields.
-        let kinds = [":name}", ":text}", ":secret}"].iter();
+        let kinds = [":name}", ":text}", ":word}", ":secret}"].iter();
         let outline = kinds.fold(self.template.to_owned(), |text, kind| {
             text.replace(kind, "}")
         });

@@ -233,3 +233,26 @@ async fn an_encrypted_backup_without_a_schedule_is_restored_from_a_store_with_se
     assert_eq!((&restore.as_of, restore.rows), (&full.as_of, full.rows));
     assert_eq!(shown["name"], restore.restored[0].new_name);
 }
+
+#[tokio::test]
+async fn the_statements_that_dialogs_build_are_valid() {
+    let node = Node::open().await;
+    node.add_user("ann", "viewer");
+    let dialogs = json!([
+        ["/users", "Grant", {"role": "restorer", "source": "bank"}],
+        ["/users", "Add user", {"user": "Bob \"B\""}],
+        ["/tokens", "Create token", {"name": "night-1", "role": "operator"}],
+    ]);
+    let statements = play(&node, "statements", &dialogs);
+    for statement in statements.as_array().expect("a list") {
+        node.sql(statement.as_str().expect("a text"));
+    }
+    let mut visitor = node.visitor("http");
+    for (path, text) in [
+        ("/users", "restorer on source bank"),
+        ("/users", "Bob &quot;B&quot;"),
+        ("/tokens?q=night-1", "operator on the cluster"),
+    ] {
+        assert!(visitor.read(path).await.contains(text), "{text}");
+    }
+}

@@ -10,6 +10,7 @@ import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { delimiter, join } from "node:path";
 
+import * as dialogs from "./dialogs.mjs";
 import * as looking from "./looking.mjs";
 import * as restoring from "./restoring.mjs";
 
@@ -49,7 +50,7 @@ context.on("request", (request) => {
 
 try {
   const checkLooks = () => looking.checkLooks(page, require("axe-core").source);
-  const result = await { ...looking, ...restoring }[scene]({ page, checkLooks }, JSON.parse(given));
+  const result = await { ...dialogs, ...looking, ...restoring }[scene]({ page, checkLooks }, JSON.parse(given));
   assert.deepEqual(violations, []);
   console.log(JSON.stringify(result ?? null));
 } catch (error) {
