@@ -23,6 +23,12 @@ const SHOP: &str = r#"
     CREATE TABLE "it's <b>$odd" (id int PRIMARY KEY, note text);
     INSERT INTO "it's <b>$odd" VALUES (1, 'first'), (2, 'second')"#;
 
+/// Tables that are just large enough for a span each, so that a backup progresses in many steps.
+const ARCHIVE: &str = "DO $$ BEGIN FOR n IN 1..60 LOOP
+    EXECUTE format('CREATE TABLE page_%s (id int PRIMARY KEY, body text)', n);
+    EXECUTE format('INSERT INTO page_%s SELECT generate_series(1, 1000), repeat(''x'', 1100)', n);
+    END LOOP; END $$";
+
 /// Plays a scene, and returns its result.
 fn play(node: &Node, scene: &str, arguments: &Value) -> Value {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -121,12 +127,9 @@ async fn the_morning_look_is_true_and_every_page_is_accessible() {
     })
     .await;
 
-    // The first backup of a third source reads so slowly that it outlasts the test.
+    // The first backup of a third source reads so slowly that it outlasts the first scene.
     server.psql("postgres", "CREATE DATABASE archive");
-    server.psql(
-        "archive",
-        "CREATE TABLE pages AS SELECT n, repeat('x', 1000) FROM generate_series(1, 40000) AS n",
-    );
+    server.psql("archive", ARCHIVE);
     let request = v1::RegisterSourceRequest {
         name: "archive".to_owned(),
         kind: "postgres".to_owned(),
@@ -134,7 +137,7 @@ async fn the_morning_look_is_true_and_every_page_is_accessible() {
             name: "main".to_owned(),
             address: server.dsn("postgres"),
             streams: Some(1),
-            bytes_per_second: Some(200_000),
+            bytes_per_second: Some(500_000),
             ..v1::Member::default()
         }],
     };
@@ -142,7 +145,6 @@ async fn the_morning_look_is_true_and_every_page_is_accessible() {
         .register_source(request)
         .await
         .expect("a source");
-    node.holdfast("setting set span_size_bytes 262144");
     let into = node.collection("archive");
     node.holdfast(&format!(
         "backup archive INTO {into} --database archive --detach"
