@@ -130,7 +130,7 @@ function filter() {
 // Puts the choices into the address, so that the page can be reloaded and linked to.
 function remember() {
   const values = new FormData(form);
-  const pairs = ["track", "range", "at", "object"].map((name) => [name, values.get(name)]);
+  const pairs = ["track", "range", "at", "object", "older"].map((name) => [name, values.get(name)]);
   history.replaceState(null, "", `?${new URLSearchParams(pairs.filter(([, value]) => value))}`);
 }
 

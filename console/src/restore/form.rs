@@ -133,7 +133,7 @@ fn what(cx: &Context, source: &v1::Source) -> Markup {
                     }
                 }
             }
-            div id="objects" { (hidden("object", cx.raw_param("object"))) }
+            div id="objects" { @for name in ["object", "older"] { (hidden(name, cx.raw_param(name))) } }
         }
     }
 }

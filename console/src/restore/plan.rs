@@ -238,7 +238,8 @@ fn finding_row(finding: &PlanFinding, level: &str) -> Markup {
     html! {
         li {
             @if !level.is_empty() { span class={ "tag " (level) } { (level) } " " }
-            strong { (finding.object) } " " (finding.what)
+            strong { (finding.object) }
+            @if !finding.what.is_empty() { " – " (finding.what) }
             @if let Some(remedy) = &finding.remedy { div.muted { (remedy) } }
         }
     }
