@@ -47,14 +47,29 @@ impl ReadKeys {
             Self::Schedule(id) => *id,
         };
         let (schedule, partner) = core.replica.read(|ledger| pair(ledger, id))?;
-        // Another source may use the same key. Its backups must stay closed to this source's admin.
-        if schedule.template.collection != collection.to_string() {
-            let message = format!("schedule {id} does not write to {collection}");
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(
-                "a schedule's keys work only in its collection: give a passphrase or KMS key",
-            ));
+        let template = &schedule.template;
+        let refused = |message| {
+            Fault::new(ErrorCode::FailedPrecondition, message).hint(
+                "a schedule's keys open only its source's backups in its collection: give a passphrase or KMS key",
+            )
+        };
+        if template.collection != collection.to_string() {
+            return Err(refused(format!(
+                "schedule {id} does not write to {collection}"
+            )));
         }
-        let current = read_ring(open_keys(core, schedule.template.keys.as_ref())?)?;
+        // Another source may use the same key. Its backups must stay closed to this source's admin.
+        let is_own = core.replica.read(|ledger| {
+            let layers = ledger.catalogue().chain(&template.collection, full);
+            !layers.is_empty() && layers.iter().all(|layer| layer.source == template.source)
+        });
+        if !is_own {
+            return Err(refused(format!(
+                "{full} is not a backup that this cluster took of source {}",
+                template.source
+            )));
+        }
+        let current = read_ring(open_keys(core, template.keys.as_ref())?)?;
         // Only the incremental schedule of a pair has former keys.
         let mut former = former_rings(core, &schedule)?;
         if let Some(partner) = partner {

@@ -49,7 +49,8 @@ pub(super) fn sources(ledger: &Ledger, key: &ClusterKey) -> v1::ListSourcesRespo
         let layers = newest.get(&source.name).into_iter();
         let layers = layers.flat_map(BTreeMap::values);
         let collections = last_jobs.get(&source.name).into_iter().flatten();
-        let collections = collections.map(|(address, job)| collection(ledger, key, address, *job));
+        let collections =
+            collections.map(|(address, job)| collection(ledger, key, &source.name, address, *job));
         v1::Source {
             collections: collections.collect(),
             protection: layers.map(|layer| view(layer)).collect(),
@@ -62,15 +63,17 @@ pub(super) fn sources(ledger: &Ledger, key: &ClusterKey) -> v1::ListSourcesRespo
     }
 }
 
-/// Names a collection's stores as a schedule does, or else as the job that last wrote to it did.
+/// Names a collection's stores as a schedule of the source does, or else as its last job there did.
 fn collection(
     ledger: &Ledger,
     key: &ClusterKey,
+    source: &SourceName,
     address: &str,
     last_job: JobId,
 ) -> v1::SourceCollection {
     let mut templates = ledger.schedules().map(|schedule| &*schedule.template);
-    let scheduled = templates.find(|template| template.collection == address);
+    let scheduled =
+        templates.find(|template| template.source == *source && template.collection == address);
     let access = scheduled.map(|template| &template.access);
     let access = access.or_else(|| Some(ledger.job(last_job)?.spec().access()));
     let (first, more) = match access {

@@ -74,6 +74,18 @@ fn only_an_admin_of_its_source_uses_a_schedules_keys_and_only_in_its_collection(
         assert_eq!(code(other.submit_restore(request).await), DENIED);
         let shown = other.show_backup(show(VAULT, keys("hush", 0))).await;
         shown.expect("a restorer who knows the key");
+
+        // The admin of another source has a schedule with the same key, in the same collection.
+        let request = v1::CreateScheduleRequest {
+            source: "shop".to_owned(),
+            label: "theirs".to_owned(),
+            encryption: keys("hush", 0),
+            ..schedule()
+        };
+        let theirs = api.create_schedule(request).await.expect("a schedule");
+        let request = show(VAULT, keys("", theirs.schedules[0].id));
+        let shown = other.show_backup(request).await;
+        assert_eq!(code(shown), Some(ErrorCode::FailedPrecondition));
         scene.handle.shutdown().await;
     });
 }
