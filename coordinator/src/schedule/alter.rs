@@ -94,6 +94,10 @@ pub(crate) async fn alter(
         (core.replica).read(|ledger| submit::check_options_of(ledger, source, &options))?;
         change.job_options = Some(options);
     }
+    // Refuse before the first change, not between two.
+    if test.is_some() && !core.replica.all_decode() {
+        core.replica.await_upgrade().await?;
+    }
     // A batch would change the retention even if the rest were refused.
     if change != ScheduleChange::default() {
         let change = Box::new(change);
