@@ -74,6 +74,8 @@ fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> 
     loop {
         let from = at(&tokens);
         match tokens.next() {
+            // This means all roles, quoted or not, because no role can have this name.
+            Some(Token::Name(name)) if name == "public" => return None,
             Some(Token::Name(name)) => {
                 end = at(&tokens);
                 match exists(&name) {
@@ -154,6 +156,8 @@ mod tests {
         assert_eq!(of("USER MAPPING", mapping), Some(("b".to_owned(), None)));
         let public = "CREATE USER MAPPING FOR PUBLIC SERVER \"e\";";
         assert_eq!(of("USER MAPPING", public), None);
+        let quoted = "CREATE USER MAPPING FOR \"public\" SERVER \"e\";";
+        assert_eq!(of("USER MAPPING", quoted), None);
     }
 
     #[test]
