@@ -12,6 +12,7 @@ mod jobs;
 mod keys;
 mod member;
 mod node;
+mod notify;
 mod options;
 mod schedule;
 mod store;
@@ -40,6 +41,7 @@ pub(crate) use node::{
     BenchCommand, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand,
     MvccCommand, NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs, WorkerCommand,
 };
+pub(crate) use notify::{ChannelArgs, NotifyCommand};
 pub(crate) use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
 pub(crate) use store::StoreArgs;
 pub(crate) use user::{UserArgs, UserCommand};
@@ -134,6 +136,9 @@ pub(crate) enum Command {
     /// Show problems that need attention, and their remedies
     #[command(after_help = help::HEALTH)]
     Health(HealthArgs),
+    /// Send problems to webhooks, chats, Alertmanager and mail
+    #[command(subcommand, alias = "notifications", after_help = help::NOTIFY)]
+    Notify(NotifyCommand),
     /// Register the databases to protect
     #[command(subcommand, alias = "sources", after_help = help::SOURCE)]
     Source(SourceCommand),

@@ -17,6 +17,7 @@ mod keys;
 mod known_backups;
 mod login;
 mod mvcc;
+mod notify;
 mod restore;
 mod schedule;
 mod sim;
@@ -52,6 +53,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Store(command) => access::store(context, command).await,
         Command::Audit(arguments) => access::audit(context, arguments).await,
         Command::Health(arguments) => health::run(context, arguments).await,
+        Command::Notify(command) => notify::run(context, command).await,
         Command::Source(command) => source::run(context, command).await,
         Command::Connection(command) => connection::run(context, command).await,
         Command::User(command) => user::run(context, command).await,

@@ -20,6 +20,7 @@ use holdfast_env::{Env, Net, is_loopback};
 use holdfast_metrics::MetricsServer;
 use holdfast_mvcc::{MvccStore, ServeHandle, serve};
 use holdfast_node::{ClusterKey, Tls};
+use holdfast_notify::NetworkTransport;
 use holdfast_sql::{SqlOptions, SqlServer};
 use holdfast_types::{ErrorCode, Fault, Locality, Millis, NodeId, WorkerId};
 use holdfast_worker::{Worker, WorkerConfig, WorkerHandle};
@@ -245,6 +246,7 @@ pub(crate) async fn start_coordinator(
     }
     config.secure = role.security.secure;
     config.audit_sink = role.audit_sink;
+    config.notification_transport = Some(Arc::new(NetworkTransport::new(env.clone())));
     if role.alone {
         config.bootstrap = Bootstrap::Init(Vec::new());
     }

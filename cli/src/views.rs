@@ -14,6 +14,7 @@ mod job;
 #[cfg(test)]
 mod json_tests;
 mod keys;
+mod notify;
 mod restored;
 mod schedule;
 mod source;
@@ -33,6 +34,7 @@ pub(crate) use health::HealthView;
 pub(crate) use hold::{DroppedHoldView, HoldsView};
 pub(crate) use job::{ControlledView, JobView, JobsView, SubmittedView, step_text};
 pub(crate) use keys::KeysView;
+pub(crate) use notify::channels_text;
 pub(crate) use schedule::{ControlledScheduleView, ScheduleView, SchedulesView};
 pub(crate) use source::{SourceView, SourcesView};
 pub(crate) use stored::StoredView;

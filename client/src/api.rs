@@ -93,6 +93,17 @@ pub trait ControlApi: Debug + Send + Sync {
         &self,
         request: v1::CheckResidencyRequest,
     ) -> Result<v1::CheckResidencyResponse, Fault>;
+    /// Creates or replaces a notification channel.
+    async fn put_channel(
+        &self,
+        request: v1::PutChannelRequest,
+    ) -> Result<v1::NotificationChannel, Fault>;
+    /// Removes a notification channel.
+    async fn drop_channel(&self, name: &str) -> Result<(), Fault>;
+    /// Lists the notification channels, without their secrets, and the notifications.
+    async fn list_channels(&self) -> Result<v1::ListChannelsResponse, Fault>;
+    /// Sends a test message to a channel. The response holds the error of a failed delivery.
+    async fn test_channel(&self, name: &str) -> Result<v1::TestChannelResponse, Fault>;
     /// Creates a user of the SQL port, or changes a user's password.
     async fn put_user(&self, request: v1::PutUserRequest) -> Result<v1::User, Fault>;
     /// Removes a user.

@@ -192,6 +192,28 @@ impl ControlApi for GrpcClient {
         call!(self, Repeatable, long, check_residency, request)
     }
 
+    async fn put_channel(
+        &self,
+        request: v1::PutChannelRequest,
+    ) -> Result<v1::NotificationChannel, Fault> {
+        call!(self, Mutation, short, put_channel, request)
+    }
+
+    async fn drop_channel(&self, name: &str) -> Result<(), Fault> {
+        let request = v1::DropChannelRequest { name: name.into() };
+        call!(self, Mutation, short, drop_channel, request).map(|_| ())
+    }
+
+    async fn list_channels(&self) -> Result<v1::ListChannelsResponse, Fault> {
+        let request = v1::ListChannelsRequest {};
+        call!(self, Repeatable, short, list_channels, request)
+    }
+
+    async fn test_channel(&self, name: &str) -> Result<v1::TestChannelResponse, Fault> {
+        let request = v1::TestChannelRequest { name: name.into() };
+        call!(self, Mutation, long, test_channel, request)
+    }
+
     async fn put_user(&self, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
         call!(self, Mutation, short, put_user, request)
     }

@@ -3,6 +3,7 @@
 //! It uses only data that [`ControlApi`] offers to every client, so a custom monitoring program can
 //! use the same figures.
 
+mod alerts;
 mod restore_test;
 mod source_status;
 
@@ -13,6 +14,7 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
+pub use self::alerts::{Alert, Event};
 pub use self::source_status::{HealthBySource, RestoreTestState, SourceState, SourceStatus};
 use crate::ControlApi;
 
@@ -130,6 +132,12 @@ impl Health {
     /// backup is older than that.
     #[must_use]
     pub fn problems(&self, now: Timestamp, max_age: Option<Millis>) -> Vec<Problem> {
+        let mut problems = self.evaluate(now, max_age).all;
+        problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
+        problems
+    }
+
+    fn evaluate(&self, now: Timestamp, max_age: Option<Millis>) -> Problems {
         let mut found = Problems::default();
         self.coordinators(&mut found);
         if self.status.leader != 0 {
@@ -138,11 +146,9 @@ impl Health {
             self.schedules(&mut found);
             self.jobs(&mut found, now);
             self.holds(&mut found);
+            self.channels(&mut found);
         }
         found
-            .0
-            .sort_by_key(|problem| std::cmp::Reverse(problem.level));
-        found.0
     }
 
     fn coordinators(&self, found: &mut Problems) {
@@ -294,6 +300,7 @@ impl Health {
                             part.damaged_job
                         ),
                     );
+                    found.alert_damage(name, part);
                 }
                 if part.incomplete_job != 0 {
                     found.warning(
@@ -359,6 +366,7 @@ impl Health {
                     &schedule.overdue_since,
                     format!("holdfast job list --all --schedule {id}"),
                 );
+                found.alert_schedule(Event::Overdue, schedule);
             } else if schedule.waiting {
                 // The schedule waits for another job, or for a full in progress.
             } else if schedule.status == "PAUSED" {
@@ -369,11 +377,13 @@ impl Health {
                     true => found.critical(what, remedy),
                     false => found.warning(what, remedy),
                 }
+                found.alert_state(schedule);
             } else if !state.is_empty() && !self.is_incomplete(schedule.last_job) {
                 found.warning(
                     format!("{name}{state}"),
                     format!("holdfast job list --all --schedule {id}"),
                 );
+                found.alert_state(schedule);
             }
         }
     }
@@ -435,6 +445,7 @@ impl Health {
                     ),
                     format!("check the member's address, or take a full backup of source {}", hold.source),
                 );
+                found.alert_hold(Event::ChainEnded, hold, member);
             }
             for standing in &hold.standings {
                 let (kept, most) = (standing.wal_retained_bytes, standing.wal_budget_bytes);
@@ -451,6 +462,7 @@ impl Health {
                     ),
                     format!("back up source {} soon, or more often", hold.source),
                 );
+                found.alert_hold(Event::LogBudget, hold, &standing.member);
             }
         }
         for foreign in &self.status.foreign_slots {
@@ -474,11 +486,14 @@ impl Health {
 
 /// The problems found so far.
 #[derive(Debug, Default)]
-struct Problems(Vec<Problem>);
+struct Problems {
+    all: Vec<Problem>,
+    alerts: Vec<Alert>,
+}
 
 impl Problems {
     fn add(&mut self, level: Level, what: String, since: &str, remedy: String) {
-        self.0.push(Problem {
+        self.all.push(Problem {
             level,
             what,
             since: time(since),
@@ -579,13 +594,13 @@ fn place(text: &str) -> Locality {
 mod tests {
     use super::*;
 
-    const NOW: &str = "2026-12-23T12:00:00Z";
-    const BEFORE: &str = "2026-12-23T10:00:00Z";
+    pub(super) const NOW: &str = "2026-12-23T12:00:00Z";
+    pub(super) const BEFORE: &str = "2026-12-23T10:00:00Z";
     const JUST_BEFORE: &str = "2026-12-23T11:58:00Z";
     const LATER: &str = "2026-12-24T10:00:00Z";
 
     /// Returns a cluster with three coordinators, a worker and a backed-up source.
-    fn healthy() -> Health {
+    pub(super) fn healthy() -> Health {
         let coordinator = |node| v1::Coordinator {
             node,
             address: format!("c{node}:1"),

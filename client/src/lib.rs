@@ -23,8 +23,8 @@ pub use api::{ControlApi, JobStream};
 pub use cron::Cron;
 pub use grpc::GrpcClient;
 pub use health::{
-    Health, HealthBySource, Level, Problem, RestoreTestState, SourceState, SourceStatus,
-    protected_until,
+    Alert, Event, Health, HealthBySource, Level, Problem, RestoreTestState, SourceState,
+    SourceStatus, protected_until,
 };
 pub use holdfast_proto::v1;
 pub use login::{Credential, Credentials, Interface, Logins, Origin, Proof, TOKEN_PREFIX};

@@ -1,7 +1,7 @@
 //! Logs one line for each requested change. The line includes the requester, which front ends put
 //! into the request's span.
 
-use holdfast_ledger::{AccessChange, Action, Outcome, RestoreTestChange};
+use holdfast_ledger::{AccessChange, Action, NotifyChange, Outcome, RestoreTestChange};
 use holdfast_types::{ControlVerb, ErrorCode, Fault, ScheduleVerb};
 
 /// Logs the change that a command made, unless the leader issued the command itself.
@@ -109,6 +109,16 @@ fn describe(action: &Action) -> Option<String> {
             AccessChange::Allow(store) => format!("store {} allowed", store.prefix),
             AccessChange::Disallow(store) => format!("store {} disallowed", store.prefix),
             AccessChange::Record { .. } => return None,
+        },
+        Action::Notify(change) => match change {
+            NotifyChange::PutChannel { channel, .. } => {
+                format!(
+                    "notification channel {} set to {}",
+                    channel.name, channel.destination
+                )
+            }
+            NotifyChange::DropChannel(name) => format!("notification channel {name} dropped"),
+            NotifyChange::Update { .. } | NotifyChange::Attempt { .. } => return None,
         },
         // The leader's own commands.
         Action::InitCluster { .. }

@@ -3,6 +3,7 @@
 use holdfast_env::PlaintextPolicy;
 use holdfast_ledger::{Command, Ledger, LogPosition, Outcome};
 use holdfast_node::ClusterKey;
+use holdfast_notify::Transport;
 use holdfast_raft::{Observer, RaftConfig};
 use holdfast_types::NodeId;
 use std::fmt;
@@ -93,6 +94,8 @@ pub struct CoordinatorConfig {
     pub secure: bool,
     /// Where the audit log is written besides the ledger.
     pub audit_sink: Option<AuditSink>,
+    /// Delivers notifications. Without it, every delivery fails.
+    pub notification_transport: Option<Arc<dyn Transport>>,
     /// The limits on requests.
     pub limits: ControlLimits,
     /// How much longer than the lease duration a worker must be silent before it expires. This
@@ -128,6 +131,7 @@ impl CoordinatorConfig {
             plaintext: PlaintextPolicy::refused(),
             secure: false,
             audit_sink: None,
+            notification_transport: None,
             limits: ControlLimits::default(),
             lease_margin: Duration::from_secs(1),
             io_timeout: Duration::from_secs(45),

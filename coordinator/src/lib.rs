@@ -40,6 +40,7 @@ mod manifest;
 mod member_checks;
 mod missing_worker;
 mod notes;
+mod notify;
 mod plaintext;
 pub mod plan;
 mod questions;

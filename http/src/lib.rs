@@ -1,4 +1,5 @@
-//! The HTTP client for stores and key management services, whose endpoints a request can name.
+//! The HTTP client for stores, key management services and notification channels, whose endpoints a
+//! request can name.
 //!
 //! The client applies the process's [`AddressPolicy`] wherever it learns an address: in the URL, in
 //! each redirect, and in each answer of the resolver. It connects only to addresses that it has
@@ -11,7 +12,7 @@
 
 use async_trait::async_trait;
 use holdfast_env::{AddressPolicy, Entropy, Env};
-use holdfast_types::Fault;
+use holdfast_types::{ErrorCode, Fault};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
@@ -53,13 +54,32 @@ impl GuardedConnector {
         }
     }
 
+    /// Starts a POST request that follows no redirects. It blocks while it reads the system's
+    /// authorities.
+    ///
+    /// # Errors
+    /// The URL names a refused address, or the authorities are unusable.
+    pub fn post(&self, url: &Url) -> Result<reqwest::RequestBuilder, Fault> {
+        check_url(&self.policy, url)?;
+        let client = self.client_with(true, Policy::none()).map_err(|error| {
+            let message = format!("the HTTP client cannot be created: {error}");
+            Fault::new(ErrorCode::FailedPrecondition, message)
+                .hint("check the certificate authorities of the system, and the given ones")
+        })?;
+        Ok(client.post(url.clone()))
+    }
+
     fn client(&self, allow_http: bool) -> reqwest::Result<reqwest::Client> {
-        let pem = self.certificates.as_deref().unwrap_or_default();
         let policy = self.policy.clone();
         let redirects = Policy::custom(move |attempt| match check_url(&policy, attempt.url()) {
             Ok(()) => Policy::default().redirect(attempt),
             Err(fault) => attempt.error(fault),
         });
+        self.client_with(allow_http, redirects)
+    }
+
+    fn client_with(&self, allow_http: bool, redirects: Policy) -> reqwest::Result<reqwest::Client> {
+        let pem = self.certificates.as_deref().unwrap_or_default();
         reqwest::Client::builder()
             .user_agent(USER_AGENT)
             .tls_certs_merge(reqwest::Certificate::from_pem_bundle(pem)?)
@@ -135,6 +155,24 @@ impl HttpService for GuardedClient {
 pub fn policy_error(error: &(dyn Error + 'static)) -> Option<Fault> {
     let mut causes = std::iter::successors(Some(error), |&error| error.source());
     causes.find_map(|cause| cause.downcast_ref().cloned())
+}
+
+/// Resolves a host to its allowed addresses, for protocols other than HTTP.
+///
+/// # Errors
+/// The name is unknown, or all its addresses are refused.
+pub async fn allowed_addresses(
+    policy: &AddressPolicy,
+    host: &str,
+    port: u16,
+) -> Result<Vec<SocketAddr>, Fault> {
+    let found = tokio::net::lookup_host((host, port))
+        .await
+        .map_err(|error| {
+            let message = format!("{host} cannot be resolved: {error}");
+            Fault::new(ErrorCode::Unavailable, message)
+        })?;
+    keep_allowed(policy, found.collect())
 }
 
 /// Checks a host that is an address, which never reaches the resolver.

@@ -14,6 +14,7 @@ use crate::access::AccessChange;
 use crate::audit::AuditEntry;
 use crate::job_body::ExpiredChain;
 use crate::keep::LastExpiry;
+use crate::notify::NotifyChange;
 use crate::restore_test::RestoreTestChange;
 use crate::settings::Setting;
 use crate::version_1;
@@ -353,6 +354,8 @@ pub enum Action {
         /// The change.
         change: RestoreTestChange,
     },
+    /// Changes notification channels, or their notifications and queues.
+    Notify(NotifyChange),
 }
 
 impl Action {

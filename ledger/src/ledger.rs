@@ -18,6 +18,7 @@ use crate::effect::Effect;
 use crate::hold::{FormerHold, FormerHoldKey, HoldRecord};
 use crate::job::Job;
 use crate::keep::KeepRecord;
+use crate::notify::NotifyState;
 use crate::outcome::Outcome;
 use crate::restore_test::RestoreTestRecord;
 use crate::schedule::ScheduleRecord;
@@ -57,6 +58,7 @@ pub struct Ledger {
     pub(crate) users: BTreeMap<UserName, UserRecord>,
     pub(crate) access: AccessState,
     pub(crate) audit: AuditLog,
+    pub(crate) notify: NotifyState,
     pub(crate) requests: BTreeMap<RequestKey, JobId>,
     pub(crate) schedules: BTreeMap<ScheduleId, ScheduleRecord>,
     /// The retention records, keyed by full schedule.

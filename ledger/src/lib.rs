@@ -38,6 +38,7 @@ mod job_note;
 mod keep;
 mod ledger;
 mod member_state;
+mod notify;
 mod outage;
 mod outcome;
 mod pending;
@@ -67,6 +68,11 @@ pub use job_body::{ExpiredChain, FinishResult, SweepTotals};
 pub use job_note::{JobNote, Problems};
 pub use keep::{KeepRecord, LastExpiry};
 pub use ledger::{Ledger, LogPosition};
+pub use notify::{
+    ChannelDefinition, ChannelRecord, DeliveryFailure, MAX_CHANNELS, MAX_NOTIFICATION_TEXT,
+    MAX_OPEN_NOTIFICATIONS, MAX_RESOLVED_NOTIFICATIONS, NotifyChange, QueuedMessage,
+    unknown_channel,
+};
 pub use outage::Outage;
 pub use outcome::{Outcome, ReportOutcome};
 pub use progress::{JobProgress, MemberProgress, RunningTask, StarvedMember};

@@ -11,6 +11,7 @@ use holdfast_types::{MemberRecord, SealPurpose, SealedBytes};
 
 use crate::job::Job;
 use crate::ledger::Ledger;
+use crate::notify::ChannelDefinition;
 use crate::outcome::Outcome;
 
 impl Ledger {
@@ -53,6 +54,10 @@ impl Ledger {
         }
         for (name, connection) in &mut self.connections {
             visit(credential(name.as_str()), Some(&mut connection.sealed));
+        }
+        for (name, channel) in &mut self.notify.channels {
+            let purpose = credential(&ChannelDefinition::seal_name(name));
+            visit(purpose, Some(&mut channel.definition.sealed));
         }
         for (name, user) in &mut self.users {
             visit(SealPurpose::Verifier(name.clone()), Some(&mut user.sealed));

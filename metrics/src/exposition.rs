@@ -55,6 +55,7 @@ impl ScrapeData {
         self.schedules(&mut page);
         self.restore_tests(&mut page);
         self.holds(&mut page);
+        self.channels(&mut page);
         let mut text = String::new();
         encode(&mut text, &page.0)?;
         Ok(text)
@@ -123,6 +124,31 @@ impl ScrapeData {
             "holdfast_worker_leases",
             "Tasks leased to a worker",
             (status.workers.iter()).map(|worker| (of(worker), f64::from(worker.leases))),
+        );
+    }
+
+    fn channels(&self, page: &mut Page) {
+        let figures = |value: fn(&v1::NotificationChannel) -> f64| {
+            let all = self.health.status.notification_channels.iter();
+            all.map(move |it| {
+                let labels = vec![("channel", it.name.clone()), ("kind", it.kind.clone())];
+                (labels, value(it))
+            })
+        };
+        page.figures(
+            "holdfast_notification_channel_up",
+            "0 if the last attempt to deliver to a channel failed",
+            figures(|channel| flag(channel.failing_since.is_empty())),
+        );
+        page.figures(
+            "holdfast_notification_channel_pending_messages",
+            "Messages that a channel has yet to get",
+            figures(|channel| f64::from(channel.pending)),
+        );
+        page.figures(
+            "holdfast_notification_channel_discarded_messages",
+            "Messages that were discarded because a channel was too far behind",
+            figures(|channel| channel.discarded as f64),
         );
     }
 

@@ -4,9 +4,9 @@
 //! This crate counts nothing itself. Every scrape queries the coordinator, so the metrics show the
 //! cluster's replicated state and survive the loss of the scraped node.
 
-#[cfg(test)]
-mod alerts;
 mod exposition;
+#[cfg(test)]
+mod packaging_tests;
 mod server;
 
 pub use server::MetricsServer;

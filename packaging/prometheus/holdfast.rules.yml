@@ -78,6 +78,36 @@ groups:
         annotations:
           summary: A {{ $labels.kind }} job has failed. `holdfast job list --state failed` shows why
 
+      - alert: HoldfastRestoreTestNotPassed
+        expr: min by (schedule, label, source) (holdfast_restore_test_passed) == 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The last restore test of {{ $labels.source }} (schedule {{ $labels.schedule }}) did not pass. `holdfast health` shows why
+
+      - alert: HoldfastRestoreTestLate
+        expr: max by (schedule, label, source) (holdfast_restore_test_overdue_seconds) > 3600
+        labels:
+          severity: critical
+        annotations:
+          summary: The restore test of {{ $labels.source }} (schedule {{ $labels.schedule }}) is overdue
+
+      - alert: HoldfastWalBudgetLow
+        expr: max by (source, member) (holdfast_hold_wal_retained_bytes / (holdfast_hold_wal_budget_bytes > 0)) >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A hold on member {{ $labels.member }} of {{ $labels.source }} has used {{ $value | humanizePercentage }} of its WAL budget. Back up the source before its chain ends
+
+      - alert: HoldfastNotificationChannelFailing
+        expr: min by (channel) (holdfast_notification_channel_up) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Notifications do not reach channel {{ $labels.channel }}. `holdfast notify list` shows why
+
       # These two rules cover every other problem that `holdfast health` reports.
       - alert: HoldfastCritical
         expr: max(holdfast_problems{level="critical"}) > 0

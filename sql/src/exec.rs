@@ -11,6 +11,7 @@ mod explain;
 mod jobs;
 pub(crate) mod local;
 mod meaningless;
+mod notifications;
 mod objects;
 mod queries;
 mod restore_test;
@@ -207,6 +208,9 @@ impl Execution<'_> {
             Statement::Revoke(grant) => self.revoke(grant).await,
             Statement::CreateToken(token) => self.create_token(statement, token).await,
             Statement::DropToken { name, if_exists } => self.drop_token(name, *if_exists).await,
+            Statement::CreateChannel(create) => self.create_channel(create).await,
+            Statement::DropChannel { name, if_exists } => self.drop_channel(name, *if_exists).await,
+            Statement::TestChannel(name) => self.test_channel(name).await,
             Statement::AllowStore(store) => self.allow_store(store).await,
             Statement::DisallowStore(store) => self.disallow_store(store).await,
             Statement::DropHold { hold, force } => self.drop_hold(hold, *force).await,
@@ -263,6 +267,8 @@ impl Execution<'_> {
                     .await
             }
             Statement::ShowTokens => self.show_tokens(rows).await,
+            Statement::ShowChannels => self.show_channels(rows).await,
+            Statement::ShowNotifications => self.show_notifications(rows).await,
             Statement::ShowAllowedStores => self.show_allowed_stores(rows).await,
             Statement::ShowAuditLog { limit } => self.show_audit_log(limit.as_ref(), rows).await,
             Statement::ShowHolds => self.show_holds(rows).await,

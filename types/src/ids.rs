@@ -200,6 +200,10 @@ name_id! {
     ConnectionName, "connection"
 }
 name_id! {
+    /// The name of a notification channel.
+    ChannelName, "channel"
+}
+name_id! {
     /// The name of a token, by which it is listed and revoked.
     TokenName, "token"
 }

@@ -27,6 +27,7 @@ mod locality;
 mod lsn;
 mod name_ending;
 mod name_pattern;
+mod notification;
 mod option_table;
 mod party;
 mod position;
@@ -59,8 +60,8 @@ pub use end_point::EndPointHash;
 pub use error::{ErrorCode, Fault};
 pub use findings::Findings;
 pub use ids::{
-    ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId, RelationId,
-    RequestKey, ScheduleId, SourceName, TaskId, TokenName, WorkerId,
+    ChannelName, ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId,
+    RelationId, RequestKey, ScheduleId, SourceName, TaskId, TokenName, WorkerId,
 };
 pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
@@ -71,6 +72,7 @@ pub use locality::{Locality, LocalityError, Tier};
 pub use lsn::Lsn;
 pub use name_ending::with_ending;
 pub use name_pattern::NamePattern;
+pub use notification::{ChannelKind, Notification};
 pub use option_table::{JobOption, ValueKind};
 pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The required software: name, the path of one of its files, and Debian package.
-const NEEDED: [(&str, &str, &str); 10] = [
+const NEEDED: [(&str, &str, &str); 13] = [
     // The server of most PostgreSQL tests, with `psql` and `pgbench`.
     (
         "PostgreSQL 15",
@@ -49,7 +49,23 @@ const NEEDED: [(&str, &str, &str); 10] = [
         "/usr/share/postgresql/15/extension/postgis.control",
         "postgresql-15-postgis-3",
     ),
+    // For the alert rules and the dashboard in `packaging/`.
+    ("promtool", "/usr/bin/promtool", "prometheus"),
+    // Receivers of notifications.
+    (
+        "Alertmanager",
+        "/usr/bin/prometheus-alertmanager",
+        "prometheus-alertmanager",
+    ),
+    (
+        "aiosmtpd",
+        "/usr/lib/python3/dist-packages/aiosmtpd",
+        "python3-aiosmtpd",
+    ),
 ];
+
+/// Packages with a service of the same name, which would listen on all interfaces.
+const UNWANTED_SERVICES: [&str; 2] = ["prometheus", "prometheus-alertmanager"];
 
 /// The installation directory of the object stores, where `collection/testing/` looks for them.
 const SERVERS: &str = "target/servers";
@@ -89,11 +105,30 @@ pub(crate) fn install_one(root: &Path, name: &str, program: &str, package: &str)
         false => return Err(format!("{needed} as root").into()),
     };
     execute(root, &format!("{privileged}apt-get update -q"))?;
-    execute(
+    // Each of these commands fails on systems with another service manager.
+    let control_service = |commands: &[&str]| {
+        for command in commands
+            .iter()
+            .filter(|_| UNWANTED_SERVICES.contains(&package))
+        {
+            succeeds(
+                root,
+                &format!("{privileged}{}", command.replace("NAME", package)),
+            );
+        }
+    };
+    control_service(&["systemctl mask NAME"]);
+    let installed = execute(
         root,
         &format!("{privileged}apt-get install -q -y --no-install-recommends {package}"),
-    )
-    .map_err(|error| format!("{needed}: {error}").into())
+    );
+    control_service(&[
+        "systemctl unmask NAME",
+        "systemctl disable NAME",
+        "update-rc.d NAME disable",
+        "service NAME stop",
+    ]);
+    installed.map_err(|error| format!("{needed}: {error}").into())
 }
 
 /// Returns whether `what` was installed from the current pin file.

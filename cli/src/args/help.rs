@@ -27,6 +27,7 @@ const GROUPS: [(&str, &[&str]); 3] = [
             "cert",
             "status",
             "health",
+            "notify",
             "source",
             "schedule",
             "job",
@@ -131,6 +132,14 @@ Examples:
   holdfast health
   holdfast health --max-age 36h";
 
+pub(super) const NOTIFY: &str = "\
+Examples:
+  holdfast notify add chat slack --url-file slack.url
+  holdfast notify add ops webhook https://ops.example/hook --secret-file hook.key
+  holdfast notify add alerts alertmanager http://alerts.example:9093
+  holdfast notify add dba mail smtp+plain://relay --from hf@a.example --to dba@a.example
+  holdfast notify test chat";
+
 pub(super) const SOURCE: &str = "\
 Examples:
   holdfast source add shop postgres://backup@db1/postgres
@@ -210,7 +219,7 @@ fn template(command: &Command) -> String {
         }
     }
     text.push_str(&format!("Access: {}\n", ACCESS.join(", ")));
-    format!("{text}\nOptions:\n{{options}}\n\n{START}")
+    format!("{text}Options:\n{{options}}\n\n{START}")
 }
 
 #[cfg(test)]
@@ -238,7 +247,7 @@ mod tests {
     fn every_example_is_understood() {
         let texts = [
             START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
-            ROLE, TOKEN, STORE, AUDIT,
+            ROLE, TOKEN, STORE, AUDIT, NOTIFY,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

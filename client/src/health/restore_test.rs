@@ -3,7 +3,7 @@
 use holdfast_proto::v1;
 use holdfast_types::ErrorCode;
 
-use super::{Level, Problems};
+use super::{Event, Level, Problems};
 
 /// Reports a restore test that is overdue, or whose last result is not a pass.
 pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
@@ -19,6 +19,7 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
         };
         let what = format!("{name} is overdue");
         found.add(Level::Critical, what, &test.overdue_since, remedy);
+        found.alert_schedule(Event::RestoreTestOverdue, schedule);
     }
     let Some(last) = test.last.as_ref().filter(|last| !last.passed) else {
         return;
@@ -27,7 +28,8 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     let again = format!("holdfast schedule prove {id}");
     if error.code == ErrorCode::Cancelled.as_str() {
         let what = format!("{name} was cancelled");
-        return found.add(Level::Warning, what, &last.finished, again);
+        found.add(Level::Warning, what, &last.finished, again);
+        return found.alert_schedule(Event::RestoreTestFailed, schedule);
     }
     let mut steps = Vec::new();
     if !error.hint.is_empty() {
@@ -39,6 +41,7 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     steps.push(format!("then test again: {again}"));
     let what = format!("{name} failed: {}", error.message);
     found.add(Level::Critical, what, &last.finished, steps.join("; "));
+    found.alert_schedule(Event::RestoreTestFailed, schedule);
 }
 
 #[cfg(test)]
@@ -56,7 +59,7 @@ mod tests {
         };
         let mut found = Problems::default();
         report(&schedule, &mut found);
-        found.0
+        found.all
     }
 
     fn ended(error: Option<ErrorCode>) -> v1::RestoreTest {

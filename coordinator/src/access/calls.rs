@@ -305,6 +305,30 @@ impl ControlApi for Guard {
         Ok(list)
     }
 
+    async fn put_channel(
+        &self,
+        it: v1::PutChannelRequest,
+    ) -> Result<v1::NotificationChannel, Fault> {
+        let rule = Rule::change("PutChannel", ClusterAdmin).about(&it.source);
+        let rule = rule.with("name", &it.name).with("replace", it.replace);
+        self.run(rule, self.inner.put_channel(it)).await
+    }
+
+    async fn drop_channel(&self, name: &str) -> Result<(), Fault> {
+        let rule = Rule::change("DropChannel", ClusterAdmin).with("name", name);
+        self.run(rule, self.inner.drop_channel(name)).await
+    }
+
+    async fn list_channels(&self) -> Result<v1::ListChannelsResponse, Fault> {
+        let rule = Rule::read("ListChannels", ClusterAdmin);
+        self.run(rule, self.inner.list_channels()).await
+    }
+
+    async fn test_channel(&self, name: &str) -> Result<v1::TestChannelResponse, Fault> {
+        let rule = Rule::change("TestChannel", ClusterAdmin).with("name", name);
+        self.run(rule, self.inner.test_channel(name)).await
+    }
+
     async fn put_user(&self, it: v1::PutUserRequest) -> Result<v1::User, Fault> {
         let need = match it.alter {
             true => OwnPassword(it.name.clone()),
@@ -427,6 +451,7 @@ impl ControlApi for Guard {
             status
                 .foreign_slots
                 .retain(|slot| rights.sees(&slot.source));
+            (status.notification_channels).retain(|it| rights.sees(&it.source));
             (status.jobs_running, status.jobs_paused) = self.count_jobs(&rights);
         }
         Ok(status)

@@ -37,6 +37,7 @@ use crate::job_log::JobLog;
 use crate::leader_term::{LeaderTerm, TermHandle};
 use crate::link::not_leader;
 use crate::notes::Sample;
+use crate::notify;
 use crate::replica::own_term;
 use crate::sessions::SessionId;
 use holdfast_raft::Leadership;
@@ -148,6 +149,8 @@ impl LeaderTasks {
                 restore_test_clock::start(core, &term),
                 compactor::start(core, &term),
                 key_watch::start(core, &term),
+                notify::start_watch(core, &term),
+                notify::start_delivery(core, &term),
             ],
             term,
         }

@@ -11,6 +11,7 @@ use super::job_view::show_time;
 use crate::config::Bootstrap;
 use crate::core::Core;
 use crate::missing_worker::removal;
+use crate::notify::channel_state;
 
 /// The release that this node runs.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -174,6 +175,7 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
         storage_full: raft.storage_full,
         catching_up: raft.is_catching_up,
         starting: founds && ledger.cluster().is_none(),
+        notification_channels: ledger.channels().map(channel_state).collect(),
         cluster_keys: present.as_ref().and_then(|it| it.term.cluster_keys()),
         foreign_slots: (present.as_ref())
             .map(|present| present.term.hold_statuses.foreign())

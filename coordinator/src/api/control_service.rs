@@ -135,6 +135,13 @@ control_service! {
             .map(|()| v1::DropConnectionResponse {});
     list_connections(ListConnectionsRequest) -> ListConnectionsResponse: Repeatable, short,
         |api, request| api.list_connections(&request.name).await;
+    put_channel(PutChannelRequest) -> NotificationChannel: Mutation, short;
+    drop_channel(DropChannelRequest) -> DropChannelResponse: Mutation, short,
+        |api, request| api.drop_channel(&request.name).await.map(|()| v1::DropChannelResponse {});
+    list_channels(ListChannelsRequest) -> ListChannelsResponse: Repeatable, short,
+        |api, _| api.list_channels().await;
+    test_channel(TestChannelRequest) -> TestChannelResponse: Mutation, long,
+        |api, request| api.test_channel(&request.name).await;
     put_user(PutUserRequest) -> User: Mutation, short;
     drop_user(DropUserRequest) -> DropUserResponse: Mutation, short,
         |api, request| api.drop_user(&request.name).await.map(|()| v1::DropUserResponse {});

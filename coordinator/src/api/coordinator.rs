@@ -17,7 +17,7 @@ use super::{
 };
 use crate::access::{audit, manage, status, switch};
 use crate::core::Core;
-use crate::{retention, schedule, submit};
+use crate::{notify, retention, schedule, submit};
 
 /// How long a read waits for confirmation that the state is current, before this node answers from
 /// its own state.
@@ -336,6 +336,33 @@ impl ControlApi for Coordinator {
     ) -> Result<v1::CheckResidencyResponse, Fault> {
         self.freshen().await?;
         residency::check(&self.core, request).await
+    }
+
+    async fn put_channel(
+        &self,
+        request: v1::PutChannelRequest,
+    ) -> Result<v1::NotificationChannel, Fault> {
+        notify::put(&self.core, request).await
+    }
+
+    async fn drop_channel(&self, name: &str) -> Result<(), Fault> {
+        notify::remove(&self.core, name).await
+    }
+
+    async fn list_channels(&self) -> Result<v1::ListChannelsResponse, Fault> {
+        self.freshen().await?;
+        Ok(self.core.replica.read(notify::list))
+    }
+
+    async fn test_channel(&self, name: &str) -> Result<v1::TestChannelResponse, Fault> {
+        let question = v1::TestChannelRequest { name: name.into() };
+        let leaders = self.ask(CHECK_TIMEOUT, question, |mut client, request| async move {
+            client.test_channel(request).await
+        });
+        match leaders.await {
+            Some(response) => response,
+            None => notify::test(&self.core, name).await,
+        }
     }
 
     async fn put_user(&self, request: v1::PutUserRequest) -> Result<v1::User, Fault> {

@@ -1,5 +1,6 @@
 //! Client views of schedules.
 
+use holdfast_client::Event;
 use holdfast_ledger::{LastExpiry, LastRun, Ledger, ScheduleRecord};
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
@@ -74,7 +75,7 @@ impl<'a> Viewer<'a> {
             .collect();
         let keep = ledger.keep(record.id);
         let last_expiry = keep.and_then(|it| it.last.as_ref()).map(|(_, last)| last);
-        let (state, waiting) = self.state(record, &running, last_expiry);
+        let (state, event, waiting) = self.state(record, &running, last_expiry);
         v1::Schedule {
             id: record.id.0,
             label: record.label.clone(),
@@ -91,6 +92,7 @@ impl<'a> Viewer<'a> {
                 false => state,
             },
             waiting,
+            state_kind: event.map_or("", Event::as_str).to_owned(),
             recurrence: record.cron.clone(),
             backup_type: record.layer.as_str().to_ascii_uppercase(),
             partner: record.partner.map_or(0, |id| id.0),
@@ -134,25 +136,29 @@ impl<'a> Viewer<'a> {
     }
 
     /// Describes what a schedule waits for, how its last run failed, or why it removes nothing.
-    /// Also returns whether it is only waiting, and needs no attention.
+    /// Also returns the state's event, and whether it is only waiting, and needs no attention.
     fn state(
         &self,
         record: &ScheduleRecord,
         running: &[u64],
         last_expiry: Option<&LastExpiry>,
-    ) -> (String, bool) {
+    ) -> (String, Option<Event>, bool) {
         if record.waits_for_full {
-            return (WAITING.to_owned(), true);
+            return (WAITING.to_owned(), None, true);
         }
         if record.is_active()
             && let Some(why) = self.ends.why(record)
         {
             let (next, is_taken) = self.follows(record);
-            return (format!("chain ended; {next}: {why}"), is_taken);
+            return (
+                format!("chain ended; {next}: {why}"),
+                Some(Event::ChainEnded),
+                is_taken,
+            );
         }
         let is_due = record.next_run.is_some_and(|next| next <= self.now);
         if let (true, OnPrevious::Wait, Some(job)) = (is_due, record.on_previous, running.first()) {
-            return (format!("waiting for job {job} to end"), true);
+            return (format!("waiting for job {job} to end"), None, true);
         }
         let state = match &record.last {
             // The failure concerned the previous chain.
@@ -165,17 +171,18 @@ impl<'a> Viewer<'a> {
                     Some(job) => format!("job {job} failed: {fault}"),
                     None => format!("the run could not be submitted: {fault}"),
                 };
-                match record.paused {
+                let state = match record.paused {
                     true => format!("paused: {what}"),
                     false => what,
-                }
+                };
+                return (state, Some(Event::Failed), false);
             }
             _ => match last_expiry {
                 Some(LastExpiry::Refused(fault)) => format!("old backups are not removed: {fault}"),
                 _ => String::new(),
             },
         };
-        (state, false)
+        (state, None, false)
     }
 
     /// Describes what follows an ended chain, and returns whether waiting for it loses nothing.

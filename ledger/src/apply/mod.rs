@@ -15,6 +15,7 @@ mod layers;
 mod leases;
 mod lifecycle;
 mod moves;
+mod notify;
 mod outages;
 mod reports;
 mod restore_test;
@@ -189,6 +190,7 @@ impl<'a> Apply<'a> {
             Action::PutUser { user, alter } => self.put_user(user, *alter),
             Action::DropUser { user } => self.drop_user(user),
             Action::Access(change) => self.change_access(change),
+            Action::Notify(change) => self.change_notify(change),
         };
         result.unwrap_or_else(Outcome::Refused)
     }

@@ -10,6 +10,7 @@ mod holds;
 mod jobs;
 mod layers;
 mod leases;
+mod notify;
 mod registry;
 mod schedules;
 mod steps;
@@ -63,6 +64,7 @@ pub fn check(ledger: &Ledger) -> Vec<Violation> {
     jobs::check_requests(ledger, &mut findings);
     schedules::check(ledger, &mut findings);
     access::check(ledger, &mut findings);
+    notify::check(ledger, &mut findings);
     findings.0
 }
 

@@ -56,6 +56,8 @@ pub enum InvariantId {
     K1,
     /// See [`InvariantId::sentence`].
     A1,
+    /// See [`InvariantId::sentence`].
+    N1,
 }
 
 impl InvariantId {
@@ -88,6 +90,7 @@ impl InvariantId {
             Self::S4 => "S4",
             Self::K1 => "K1",
             Self::A1 => "A1",
+            Self::N1 => "N1",
         }
     }
 
@@ -136,6 +139,7 @@ impl InvariantId {
             }
             Self::K1 => "derived data matches the state",
             Self::A1 => "no role, token or allowed store outlives its user or its source",
+            Self::N1 => "a problem has one open notification, and queues are ordered and bounded",
         }
     }
 }

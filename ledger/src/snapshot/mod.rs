@@ -73,12 +73,14 @@ enum Tag {
     Tokens = 17,
     AllowedStores = 18,
     Audit = 19,
+    Channels = 20,
+    Notifications = 21,
     RestoreTests = 22,
 }
 
 impl Tag {
     /// Every tag, with its name in errors.
-    const ALL: [(Self, &str); 20] = [
+    const ALL: [(Self, &str); 22] = [
         (Self::Head, "head"),
         (Self::Sources, "sources"),
         (Self::Workers, "workers"),
@@ -98,6 +100,8 @@ impl Tag {
         (Self::Tokens, "tokens"),
         (Self::AllowedStores, "allowed stores"),
         (Self::Audit, "audit log"),
+        (Self::Channels, "notification channels"),
+        (Self::Notifications, "notifications"),
         (Self::RestoreTests, "restore tests"),
     ];
 

@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use holdfast_types::{
-    ConnectionRecord, ErrorCode, Fault, Findings, JobId, RequestKey, RoleGrant, SourceRecord,
-    UserName, UserRecord,
+    ConnectionRecord, ErrorCode, Fault, Findings, JobId, Notification, RequestKey, RoleGrant,
+    SourceRecord, UserName, UserRecord,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,6 +24,7 @@ use crate::job::Job;
 use crate::job_body::JobBody;
 use crate::keep::KeepRecord;
 use crate::ledger::Ledger;
+use crate::notify::ChannelRecord;
 use crate::restore_test::RestoreTestRecord;
 use crate::schedule::ScheduleRecord;
 use crate::settings::Settings;
@@ -282,6 +283,17 @@ fn take(ledger: &mut Ledger, tag: Tag, payload: &Payload) -> Result<(), Fault> {
             for record in payload.decode::<Vec<AuditEntry>>()? {
                 ledger.audit.insert(record);
             }
+        }
+        Tag::Channels => {
+            for record in payload.decode::<Vec<ChannelRecord>>()? {
+                let name = record.definition.name.clone();
+                ledger.notify.channels.insert(name, record);
+            }
+        }
+        Tag::Notifications => {
+            let records: Vec<Arc<Notification>> = payload.decode()?;
+            let records = records.into_iter().map(|record| (record.id, record));
+            ledger.notify.notifications.extend(records);
         }
         Tag::Job => {
             let mut job: Job = payload.decode()?;

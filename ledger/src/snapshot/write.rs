@@ -66,6 +66,8 @@ impl Ledger {
         sections.records(Tag::Tokens, self.tokens())?;
         sections.records(Tag::AllowedStores, self.allowed_stores())?;
         sections.records(Tag::Audit, self.audit.iter())?;
+        sections.records(Tag::Channels, self.channels())?;
+        sections.records(Tag::Notifications, self.notifications())?;
         for job in self.jobs.values() {
             sections.job(job)?;
         }

@@ -511,6 +511,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("outages", waiting_commands(), 2),
         ("access", crate::access::commands(), 2),
         ("restore-test", crate::restore_test::commands(), 2),
+        ("notify", crate::notify::commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);
@@ -570,9 +571,10 @@ fn the_fixture_holds_every_action() {
             Action::Reseal { .. } => 37,
             Action::Access(_) => 38,
             Action::RestoreTest { .. } => 39,
+            Action::Notify(_) => 40,
         }
     }
-    let mut seen = [false; 40];
+    let mut seen = [false; 41];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
@@ -580,6 +582,7 @@ fn the_fixture_holds_every_action() {
         .chain(moving_commands())
         .chain(crate::access::commands())
         .chain(crate::restore_test::commands())
+        .chain(crate::notify::commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
         seen[number(&command.action)] = true;
@@ -589,5 +592,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 40]);
+    assert_eq!(seen, [true; 41]);
 }

@@ -17,7 +17,7 @@ use crate::compat::{raised, snapshot, tagged};
 use crate::findings::with_findings;
 use crate::leader::{perform, work};
 use crate::world::{World, key};
-use crate::{access, keep, restore_test, secrets, specs, users};
+use crate::{access, keep, notify, restore_test, secrets, specs, users};
 
 /// One random choice: an operation and two parameters.
 pub(crate) type Choice = (u8, u16, u16);
@@ -143,6 +143,7 @@ impl Fuzz {
             26 if !crowded && b.is_multiple_of(4) => self.expire(a, b)?,
             26 if b % 8 == 1 => secrets::drawn(self.ledger(), a),
             26 if b % 4 == 3 => restore_test::drawn(self.ledger(), self.world.now, a, b / 4),
+            26 if matches!(b % 8, 2 | 5 | 6) => notify::drawn(a, b / 8, self.ledger()),
             27 if b.is_multiple_of(2) => Action::JobWaits {
                 job: self.job(a),
                 member: (b.is_multiple_of(4)).then_some(u32::from(b / 4 % 3)),

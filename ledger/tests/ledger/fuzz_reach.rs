@@ -63,6 +63,9 @@ fn marks(ledger: &Ledger) -> Vec<String> {
     if results.any(|result| result.restore.is_some()) {
         marks.push("restore test whose job ended".into());
     }
+    if ledger.notifications().any(|it| it.resolved.is_some()) {
+        marks.push("resolved notification in a queue".into());
+    }
     for schedule in ledger.schedules() {
         let last = schedule.last.as_ref();
         let shown = [
@@ -117,6 +120,7 @@ fn the_fuzz_reaches_what_is_rare() {
         "verifier sealed again",
         "password sealed again",
         "restore test whose job ended",
+        "resolved notification in a queue",
     ]
     .map(str::to_owned)
     .to_vec();

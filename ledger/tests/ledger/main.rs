@@ -20,6 +20,7 @@ mod leader;
 mod logged;
 mod marathon;
 mod moves;
+mod notify;
 mod outages;
 mod reports;
 mod restore_test;

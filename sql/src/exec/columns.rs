@@ -98,6 +98,29 @@ pub(super) fn columns_of(
         Statement::CreateToken(_) => {
             fixed(&[("token_name", Text), ("expires", Time), ("secret", Text)])
         }
+        Statement::ShowChannels => fixed(&[
+            ("name", Text),
+            ("kind", Text),
+            ("destination", Text),
+            ("source", Text),
+            ("pending", Int),
+            ("discarded", Int),
+            ("last_delivery", Time),
+            ("failing_since", Time),
+            ("last_error", Text),
+        ]),
+        Statement::ShowNotifications => fixed(&[
+            ("id", Int),
+            ("key", Text),
+            ("event", Text),
+            ("level", Text),
+            ("source", Text),
+            ("summary", Text),
+            ("remedy", Text),
+            ("since", Time),
+            ("resolved", Time),
+            ("pending_channels", TextArray),
+        ]),
         Statement::ShowTokens => fixed(&[
             ("token_name", Text),
             ("roles", TextArray),
@@ -219,6 +242,9 @@ pub(super) fn columns_of(
         | Statement::Grant(_)
         | Statement::Revoke(_)
         | Statement::DropToken { .. }
+        | Statement::CreateChannel(_)
+        | Statement::DropChannel { .. }
+        | Statement::TestChannel(_)
         | Statement::AllowStore(_)
         | Statement::DisallowStore(_)
         | Statement::Set { .. }

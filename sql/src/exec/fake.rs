@@ -9,8 +9,8 @@ use tokio::sync::watch;
 
 mod stock;
 
+use stock::schedules;
 pub(crate) use stock::source;
-use stock::{layer, schedules};
 
 #[derive(Debug)]
 pub(crate) struct FakeCluster {
@@ -39,20 +39,7 @@ impl FakeCluster {
                 rows: 10,
                 ..v1::Job::default()
             }),
-            backup: v1::ShowBackupResponse {
-                subdir: "2026/11/23-190800.00".to_owned(),
-                layers: vec![
-                    layer("2026/11/23-190800.00", "full", "", "2026-11-23T19:08:00Z"),
-                    layer(
-                        "inc",
-                        "incremental",
-                        "2026-11-23T19:08:00Z",
-                        "2026-11-23T20:08:00Z",
-                    ),
-                ],
-                restorable: vec!["2026-11-23T19:08:00Z".to_owned()],
-                ..v1::ShowBackupResponse::default()
-            },
+            backup: stock::chain(),
         }
     }
 
@@ -420,6 +407,28 @@ impl ControlApi for FakeCluster {
                 changed: "2026-12-01T08:00:00Z".to_owned(),
             }],
         })
+    }
+
+    async fn put_channel(
+        &self,
+        request: v1::PutChannelRequest,
+    ) -> Result<v1::NotificationChannel, Fault> {
+        self.note((&request, &request.url, &request.secret));
+        Ok(v1::NotificationChannel::default())
+    }
+
+    async fn drop_channel(&self, name: &str) -> Result<(), Fault> {
+        self.note(("drop_channel", name));
+        stock::channel(name).map(drop)
+    }
+
+    async fn list_channels(&self) -> Result<v1::ListChannelsResponse, Fault> {
+        Ok(stock::channels())
+    }
+
+    async fn test_channel(&self, name: &str) -> Result<v1::TestChannelResponse, Fault> {
+        let error = stock::channel(name)?.last_error;
+        Ok(v1::TestChannelResponse { error })
     }
 
     async fn put_user(&self, request: v1::PutUserRequest) -> Result<v1::User, Fault> {

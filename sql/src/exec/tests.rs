@@ -4,6 +4,7 @@ mod access;
 mod connections;
 mod encryption;
 mod expiry;
+mod notifications;
 mod schedules;
 mod shows;
 mod users;

@@ -97,6 +97,14 @@ pub(crate) enum Statement {
     AllowStore(AllowedStore),
     DisallowStore(AllowedStore),
     ShowAllowedStores,
+    CreateChannel(CreateChannel),
+    DropChannel {
+        name: String,
+        if_exists: bool,
+    },
+    TestChannel(String),
+    ShowChannels,
+    ShowNotifications,
     ShowAuditLog {
         limit: Option<Expr>,
     },
@@ -474,4 +482,13 @@ pub(crate) struct CreateToken {
 pub(crate) struct AllowedStore {
     pub(crate) prefix: Str,
     pub(crate) scope: Scope,
+}
+
+/// CREATE NOTIFICATION CHANNEL.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct CreateChannel {
+    pub(crate) or_replace: bool,
+    pub(crate) name: String,
+    pub(crate) url: Str,
+    pub(crate) options: Options,
 }

@@ -463,6 +463,15 @@ fn objects() -> BoxedStrategy<Statement> {
             Statement::SetClusterSetting { name, value }
         }),
         user.prop_map(Statement::CreateUser),
+        (any::<bool>(), name(), text(), options_of(&options::CHANNEL)).prop_map(
+            |(or_replace, name, url, options)| Statement::CreateChannel(CreateChannel {
+                or_replace,
+                name,
+                url,
+                options,
+            })
+        ),
+        name().prop_map(Statement::TestChannel),
         (proptest::sample::select(&VARIABLES[..]), literal()).prop_map(|(variable, value)| {
             Statement::Set {
                 variable: variable.to_owned(),

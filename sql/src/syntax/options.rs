@@ -332,9 +332,23 @@ pub(crate) static MEMBER: OptionTable = OptionTable {
     refused: &[],
 };
 
+/// The options of CREATE NOTIFICATION CHANNEL.
+pub(crate) static CHANNEL: OptionTable = OptionTable {
+    options: &[
+        option("kind", Text),
+        option("secret", Secret),
+        option("source", Text),
+        option("mail_from", Text),
+        option("mail_to", Texts),
+        option("ca_certificates", Text),
+    ],
+    aliases: &[],
+    refused: &[],
+};
+
 /// Every table, for tests.
 #[cfg(test)]
-pub(crate) fn all() -> [&'static OptionTable; 9] {
+pub(crate) fn all() -> [&'static OptionTable; 10] {
     [
         &BACKUP,
         &RESTORE,
@@ -345,6 +359,7 @@ pub(crate) fn all() -> [&'static OptionTable; 9] {
         &SHOW_JOBS,
         &CHECK_CONNECTION,
         &MEMBER,
+        &CHANNEL,
     ]
 }
 

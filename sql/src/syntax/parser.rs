@@ -8,6 +8,7 @@ mod backups;
 mod expressions;
 mod jobs;
 mod lists;
+mod notifications;
 mod objects;
 mod queries;
 mod schedules;
@@ -108,6 +109,7 @@ impl<'a> Parser<'a> {
                 () if parser.word("ALTER") => parser.alter(),
                 () if parser.word("DROP") => parser.drop_object(),
                 () if parser.word("CHECK") => parser.check(),
+                () if parser.word("TEST") => parser.test_channel(),
                 () if parser.word("COMPACT") => parser.compact(),
                 () if parser.word("EXECUTE") => parser.execute_schedules(),
                 () if parser.word("GRANT") => parser.grant("TO").map(Statement::Grant),

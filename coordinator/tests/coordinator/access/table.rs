@@ -86,6 +86,10 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         CheckConnection: Admin, api.check_connection(with!(CheckConnectionRequest { uri: VAULT }));
         CheckResidency: EITHER,
             api.check_residency(with!(CheckResidencyRequest { collections: [VAULT.to_owned()] }));
+        PutChannel: Admin, api.put_channel(empty());
+        DropChannel: Admin, api.drop_channel("none");
+        ListChannels: Admin, api.list_channels();
+        TestChannel: Admin, api.test_channel("none");
         PutUser: Admin, api.put_user(put("other", "pw", true));
         DropUser: Admin, api.drop_user("other");
         ListUsers: AnyRole, api.list_users();

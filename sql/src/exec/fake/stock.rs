@@ -1,6 +1,7 @@
 //! The fake cluster's initial data.
 
 use holdfast_client::v1;
+use holdfast_types::{ErrorCode, Fault};
 
 /// A source with one member.
 pub(crate) fn source(name: &str, kind: &str) -> v1::Source {
@@ -178,5 +179,45 @@ pub(super) fn status() -> v1::ClusterStatusResponse {
             ..v1::Worker::default()
         }],
         ..v1::ClusterStatusResponse::default()
+    }
+}
+
+/// The channel `ops`, which works, and `dead`, which has yet to get a notification.
+pub(super) fn channels() -> v1::ListChannelsResponse {
+    let channel = |(name, error): (&str, &str)| v1::NotificationChannel {
+        name: name.to_owned(),
+        last_error: error.to_owned(),
+        ..v1::NotificationChannel::default()
+    };
+    v1::ListChannelsResponse {
+        channels: [("dead", "refused"), ("ops", "")].map(channel).to_vec(),
+        notifications: vec![v1::Notification {
+            key: "failed/schedule/7".to_owned(),
+            pending_channels: vec!["dead".to_owned()],
+            ..v1::Notification::default()
+        }],
+    }
+}
+
+pub(super) fn channel(name: &str) -> Result<v1::NotificationChannel, Fault> {
+    let found = channels().channels.into_iter().find(|it| it.name == name);
+    found.ok_or_else(|| Fault::new(ErrorCode::NotFound, "there is none"))
+}
+
+/// A full backup and one incremental.
+pub(super) fn chain() -> v1::ShowBackupResponse {
+    v1::ShowBackupResponse {
+        subdir: "2026/11/23-190800.00".to_owned(),
+        layers: vec![
+            layer("2026/11/23-190800.00", "full", "", "2026-11-23T19:08:00Z"),
+            layer(
+                "inc",
+                "incremental",
+                "2026-11-23T19:08:00Z",
+                "2026-11-23T20:08:00Z",
+            ),
+        ],
+        restorable: vec!["2026-11-23T19:08:00Z".to_owned()],
+        ..v1::ShowBackupResponse::default()
     }
 }

@@ -219,7 +219,7 @@ impl Parser<'_> {
             }
             OptionKind::Texts => {
                 self.expect_symbol("=")?;
-                self.texts("a pattern").map(OptionValue::Texts).map(Some)
+                self.texts("a string").map(OptionValue::Texts).map(Some)
             }
         }
     }

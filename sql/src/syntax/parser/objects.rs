@@ -25,6 +25,8 @@ impl Parser<'_> {
             }
             () if self.word("SOURCE") => self.create_source(),
             () if self.word("TOKEN") => self.create_token(),
+            () if self.phrase("NOTIFICATION", "CHANNEL")? => self.create_channel(false),
+            () if self.phrase("OR", "REPLACE NOTIFICATION CHANNEL")? => self.create_channel(true),
             () if self.word("USER") || self.word("ROLE") => {
                 let if_not_exists = self.phrase("IF", "NOT EXISTS")?;
                 let name = self.name("the name of a user")?;
@@ -178,6 +180,7 @@ impl Parser<'_> {
                 let name = self.name("the name of a token")?;
                 Ok(Statement::DropToken { name, if_exists })
             }
+            () if self.phrase("NOTIFICATION", "CHANNEL")? => self.drop_channel(),
             () if self.word("HOLD") => {
                 let hold = self.operand()?;
                 let force = self.word("FORCE");
@@ -225,12 +228,16 @@ impl Parser<'_> {
             let name = self.name("the name of a source")?;
             return Ok(Statement::ShowSources(Some(name)));
         }
+        if self.phrase("NOTIFICATION", "CHANNELS")? {
+            return Ok(Statement::ShowChannels);
+        }
         let whole = [
             ("SOURCES", Statement::ShowSources(None)),
             ("WORKERS", Statement::ShowWorkers),
             ("COORDINATORS", Statement::ShowCoordinators),
             ("HOLDS", Statement::ShowHolds),
             ("USERS", Statement::ShowUsers),
+            ("NOTIFICATIONS", Statement::ShowNotifications),
         ];
         for (word, statement) in whole {
             if self.word(word) {

@@ -276,6 +276,8 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
             | Statement::ShowUsers
             | Statement::ShowGrants { .. }
             | Statement::ShowTokens
+            | Statement::ShowChannels
+            | Statement::ShowNotifications
             | Statement::ShowAllowedStores
             | Statement::ShowAuditLog { .. }
     );

@@ -300,6 +300,24 @@ impl Printer<'_, '_> {
                 false => self.with_name("DROP TOKEN", name),
             },
             Statement::ShowTokens => self.put("SHOW TOKENS"),
+            Statement::CreateChannel(create) => {
+                let words = match create.or_replace {
+                    true => "CREATE OR REPLACE NOTIFICATION CHANNEL",
+                    false => "CREATE NOTIFICATION CHANNEL",
+                };
+                self.with_name(words, &create.name)?;
+                self.put(" AS ")?;
+                // The path of a webhook is often its only secret.
+                self.secret(&create.url)?;
+                self.options(&create.options)
+            }
+            Statement::DropChannel { name, if_exists } => match if_exists {
+                true => self.with_name("DROP NOTIFICATION CHANNEL IF EXISTS", name),
+                false => self.with_name("DROP NOTIFICATION CHANNEL", name),
+            },
+            Statement::TestChannel(name) => self.with_name("TEST NOTIFICATION CHANNEL", name),
+            Statement::ShowChannels => self.put("SHOW NOTIFICATION CHANNELS"),
+            Statement::ShowNotifications => self.put("SHOW NOTIFICATIONS"),
             Statement::AllowStore(store) => self.allowed_store("ALLOW", store),
             Statement::DisallowStore(store) => self.allowed_store("DISALLOW", store),
             Statement::ShowAllowedStores => self.put("SHOW ALLOWED STORES"),

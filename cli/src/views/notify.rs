@@ -1,0 +1,53 @@
+//! Notification channels and notifications.
+
+use holdfast_client::v1;
+
+use super::nonzero;
+use crate::output::Table;
+
+/// Formats the channels, their errors, and the notifications.
+pub(crate) fn channels_text(list: &v1::ListChannelsResponse) -> String {
+    if list.channels.is_empty() {
+        return "there are no notification channels: see `holdfast notify add --help`".to_owned();
+    }
+    let header = [
+        "channel",
+        "kind",
+        "source",
+        "pending",
+        "last delivery",
+        "destination",
+    ];
+    let (mut channels, mut notes) = (Table::new(&header), Vec::new());
+    for channel in &list.channels {
+        let (name, since) = (&channel.name, &channel.failing_since);
+        channels.row([
+            name.clone(),
+            channel.kind.clone(),
+            channel.source.clone(),
+            nonzero(channel.pending.into()),
+            channel.last_delivery.clone(),
+            channel.destination.clone(),
+        ]);
+        if !since.is_empty() {
+            notes.push(format!(
+                "{name} has failed since {since}: {}",
+                channel.last_error
+            ));
+        }
+        if channel.discarded > 0 {
+            notes.push(format!("{name} has lost {} messages", channel.discarded));
+        }
+    }
+    let mut notifications = Table::new(&["notification", "since", "resolved", "problem"]);
+    for it in &list.notifications {
+        notifications.row([&it.key, &it.since, &it.resolved, &it.summary].map(String::clone));
+    }
+    let notifications = match notifications.is_empty() {
+        true => "no notification is open".to_owned(),
+        false => notifications.to_string(),
+    };
+    let parts = [channels.to_string(), notes.join("\n"), notifications];
+    let parts = parts.iter().map(|part| part.trim_end());
+    Vec::from_iter(parts.filter(|part| !part.is_empty())).join("\n\n")
+}

@@ -1,0 +1,291 @@
+//! The problems that notification channels receive, and the health of those channels.
+
+use holdfast_proto::v1;
+use holdfast_types::{Digest, Timestamp};
+
+use super::{Health, Level, Problem, Problems, names, time};
+
+/// A kind of problem that notification channels receive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Event {
+    /// A schedule's backups are overdue.
+    Overdue,
+    /// A schedule's last run failed.
+    Failed,
+    /// A chain cannot be continued, and no full backup replaces it by itself.
+    ChainEnded,
+    /// A hold has used most of its WAL budget.
+    LogBudget,
+    /// A verification found damage in the newest backup.
+    Damaged,
+    /// The last restore test did not pass.
+    RestoreTestFailed,
+    /// A restore test is overdue.
+    RestoreTestOverdue,
+}
+
+impl Event {
+    /// The name in notifications and their keys.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Overdue => "overdue",
+            Self::Failed => "failed",
+            Self::ChainEnded => "chain_ended",
+            Self::LogBudget => "log_budget",
+            Self::Damaged => "damaged",
+            Self::RestoreTestFailed => "restore_test_failed",
+            Self::RestoreTestOverdue => "restore_test_overdue",
+        }
+    }
+
+    /// Returns the key of this event for a subject, such as `failed/schedule/7`.
+    fn key(self, subject: &str) -> String {
+        format!("{}/{subject}", self.as_str())
+    }
+}
+
+/// A problem that notification channels receive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Alert {
+    /// The kind of problem.
+    pub event: Event,
+    /// Identifies the problem, however its description changes. The ledger stores it, so its form
+    /// must not change.
+    pub key: String,
+    /// The affected source.
+    pub source: String,
+    /// The problem.
+    pub problem: Problem,
+}
+
+impl Health {
+    /// Returns those of the [`Self::problems`] that notification channels receive.
+    #[must_use]
+    pub fn alerts(&self, now: Timestamp) -> Vec<Alert> {
+        self.evaluate(now, None).alerts
+    }
+
+    /// Returns whether an alert that began at `since` may still apply, although [`Self::alerts`]
+    /// no longer lists it. Such an alert must not be resolved yet.
+    #[must_use]
+    pub fn may_persist(&self, key: &str, since: Timestamp) -> bool {
+        // A new run or a worse problem hides the first one, and only a backup ends it.
+        let of_schedule = |schedule: &v1::Schedule| {
+            let is_quiet = schedule.status == "ACTIVE"
+                && schedule.state.is_empty()
+                && schedule.overdue_since.is_empty()
+                && schedule.running.is_empty();
+            let events = [Event::Overdue, Event::Failed, Event::ChainEnded];
+            !is_quiet
+                && time(&schedule.newest_backup).is_none_or(|newest| newest < since)
+                && (events.iter()).any(|event| event.key(&schedule_subject(schedule)) == key)
+        };
+        // A new leader knows nothing about a hold until it has checked the member.
+        let subject = key.split_once('/').map_or("", |(_, subject)| subject);
+        let of_hold = |hold: &v1::Hold| {
+            let member = subject.strip_prefix(&hold_subject(hold, ""));
+            hold.left_on.is_empty()
+                && member.is_some_and(|member| {
+                    !hold.standings.iter().any(|it| it.member == member)
+                        && !hold.missing_on.iter().any(|it| it == member)
+                })
+        };
+        self.schedules.iter().any(of_schedule) || self.status.holds.iter().any(of_hold)
+    }
+
+    /// Reports the notification channels whose last attempt failed.
+    pub(super) fn channels(&self, found: &mut Problems) {
+        let channels = self.status.notification_channels.iter();
+        for channel in channels.filter(|it| !it.failing_since.is_empty()) {
+            let name = &channel.name;
+            found.add(
+                Level::Warning,
+                format!("notification channel {name} fails: {}", channel.last_error),
+                &channel.failing_since,
+                format!(
+                    "repair the receiver or replace the channel, then: holdfast notify test {name}"
+                ),
+            );
+        }
+    }
+}
+
+/// Each of these makes an alert of the problem that was added last.
+impl Problems {
+    fn alert(&mut self, event: Event, source: &str, subject: &str) {
+        self.alerts.extend(self.all.last().map(|problem| Alert {
+            event,
+            key: event.key(subject),
+            source: source.to_owned(),
+            problem: problem.clone(),
+        }));
+    }
+
+    pub(super) fn alert_schedule(&mut self, event: Event, schedule: &v1::Schedule) {
+        self.alert(event, &schedule.source, &schedule_subject(schedule));
+    }
+
+    /// Alerts only if the schedule's state is a failure or an ended chain.
+    pub(super) fn alert_state(&mut self, schedule: &v1::Schedule) {
+        for event in [Event::Failed, Event::ChainEnded] {
+            if schedule.state_kind == event.as_str() {
+                self.alert_schedule(event, schedule);
+            }
+        }
+    }
+
+    pub(super) fn alert_hold(&mut self, event: Event, hold: &v1::Hold, member: &str) {
+        self.alert(event, &hold.source, &hold_subject(hold, member));
+    }
+
+    pub(super) fn alert_damage(&mut self, source: &str, part: &v1::Protection) {
+        let mut subject = format!("source/{source}");
+        let mut names = names(part).to_vec();
+        if !names.is_empty() {
+            // A digest keeps the key short, however many tables the backup names.
+            names.sort();
+            let digest = Digest::of(names.join("\n").as_bytes());
+            subject.push('/');
+            subject.extend(digest.to_string().chars().take(12));
+        }
+        self.alert(Event::Damaged, source, &subject);
+    }
+}
+
+fn schedule_subject(schedule: &v1::Schedule) -> String {
+    format!("schedule/{}", schedule.id)
+}
+
+fn hold_subject(hold: &v1::Hold, member: &str) -> String {
+    format!("hold/{}/{member}", hold.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{BEFORE, NOW, healthy};
+    use super::*;
+
+    type Change = fn(&mut Health);
+
+    fn changed(change: Change) -> Health {
+        let mut health = healthy();
+        change(&mut health);
+        health
+    }
+
+    fn set_state(health: &mut Health, kind: &str) {
+        health.schedules[0].state = "something happened".to_owned();
+        health.schedules[0].state_kind = kind.to_owned();
+    }
+
+    #[test]
+    fn each_event_has_a_stable_key() {
+        let cases: [(Change, &str); 11] = [
+            (
+                |it| it.schedules[0].overdue_since = BEFORE.to_owned(),
+                "overdue/schedule/7",
+            ),
+            (|it| set_state(it, "failed"), "failed/schedule/7"),
+            (
+                |it| {
+                    set_state(it, "failed");
+                    it.schedules[0].status = "PAUSED".to_owned();
+                },
+                "failed/schedule/7",
+            ),
+            (|it| set_state(it, "chain_ended"), "chain_ended/schedule/7"),
+            (
+                |it| it.status.holds[0].missing_on = vec!["m".to_owned()],
+                "chain_ended/hold/5/m",
+            ),
+            (
+                |it| it.status.holds[0].standings[0].wal_retained_bytes = 9 << 30,
+                "log_budget/hold/5/m",
+            ),
+            (
+                |it| it.sources[0].protection[0].damaged_job = 8,
+                "damaged/source/bank",
+            ),
+            (
+                |it| {
+                    let test = it.schedules[0].restore_test.get_or_insert_default();
+                    test.last = Some(v1::RestoreTestResult::default());
+                },
+                "restore_test_failed/schedule/7",
+            ),
+            (
+                |it| {
+                    let test = it.schedules[0].restore_test.get_or_insert_default();
+                    test.overdue_since = BEFORE.to_owned();
+                },
+                "restore_test_overdue/schedule/7",
+            ),
+            // These problems are not sent.
+            (|it| set_state(it, ""), ""),
+            (|it| it.schedules[0].status = "PAUSED".to_owned(), ""),
+        ];
+        let now = NOW.parse().expect("a time");
+        for (change, key) in cases {
+            let health = changed(change);
+            let (alerts, problems) = (health.alerts(now), health.problems(now, None));
+            assert_eq!(problems.len(), 1, "{key}");
+            let alerts = alerts.iter();
+            let found = Vec::from_iter(alerts.map(|it| (&*it.key, &*it.source, &it.problem)));
+            let expected = (!key.is_empty()).then_some((key, "bank", &problems[0]));
+            assert_eq!(found, Vec::from_iter(expected));
+        }
+    }
+
+    #[test]
+    fn an_alert_persists_until_its_end_is_certain() {
+        let (failed, budget) = ("failed/schedule/7", "log_budget/hold/5/m");
+        let cases: [(Change, &str, bool); 10] = [
+            (|_| {}, failed, false),
+            (|it| it.schedules[0].running = vec![9], failed, true),
+            (|it| it.schedules[0].status = "PAUSED".into(), failed, true),
+            (
+                |it| it.schedules[0].overdue_since = NOW.into(),
+                failed,
+                true,
+            ),
+            (
+                |it| {
+                    it.schedules[0].running = vec![9];
+                    it.schedules[0].newest_backup = NOW.to_owned();
+                },
+                failed,
+                false,
+            ),
+            (|it| it.schedules.clear(), failed, false),
+            (|_| {}, budget, false),
+            (|it| it.status.holds[0].standings.clear(), budget, true),
+            (|it| it.status.holds.clear(), budget, false),
+            (|it| it.schedules[0].running = vec![9], budget, false),
+        ];
+        let since = BEFORE.parse().expect("a time");
+        for (number, (change, key, persists)) in cases.into_iter().enumerate() {
+            assert_eq!(
+                changed(change).may_persist(key, since),
+                persists,
+                "{number}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_failing_channel_is_a_problem_but_no_alert() {
+        let health = changed(|it| {
+            it.status.notification_channels = vec![v1::NotificationChannel {
+                name: "ops".to_owned(),
+                failing_since: BEFORE.to_owned(),
+                last_error: "refused".to_owned(),
+                ..v1::NotificationChannel::default()
+            }];
+        });
+        let now = NOW.parse().expect("a time");
+        let problems = health.problems(now, None);
+        assert_eq!(problems[0].what, "notification channel ops fails: refused");
+        assert_eq!(health.alerts(now), []);
+    }
+}

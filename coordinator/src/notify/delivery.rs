@@ -1,0 +1,315 @@
+//! Delivers the queued messages. Each channel has its own loop, so none waits for another.
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use holdfast_ledger::{
+    Action, ChannelDefinition, ChannelRecord, Ledger, NotifyChange, QueuedMessage,
+};
+use holdfast_notify::{ALERT_REPEAT_INTERVAL, ChannelSettings, Destination, Message, Status};
+use holdfast_types::{ChannelKind, ChannelName, ErrorCode, Fault, Notification, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::shortened;
+use crate::actors::term_loop::TermLoop;
+use crate::core::Core;
+use crate::leader_term::LeaderTerm;
+
+/// The interval between checks for new channels and messages.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The backoff after a channel's first failure. It doubles with each further one.
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
+
+/// Starts the deliveries of a leader term.
+pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
+    TermLoop::start("notification sender", core, term, |core, _| async move {
+        let (mut served, mut loops) = (BTreeSet::new(), FuturesUnordered::new());
+        loop {
+            let names: Vec<ChannelName> = core.replica.read(|ledger| {
+                let channels = ledger.channels();
+                channels.map(|it| it.definition.name.clone()).collect()
+            });
+            for name in names {
+                if served.insert(name.clone()) {
+                    loops.push(serve(Arc::clone(&core), name));
+                }
+            }
+            tokio::select! {
+                biased;
+                Some(dropped) = loops.next() => { served.remove(&dropped); }
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+            }
+        }
+    })
+}
+
+/// Opens a channel's settings, and sends messages to it.
+pub(super) async fn send(
+    core: &Core,
+    channel: &ChannelDefinition,
+    messages: &[Message],
+) -> Result<(), Fault> {
+    let Some(transport) = &core.config.notification_transport else {
+        let message = "this coordinator was started without a transport for notifications";
+        return Err(Fault::new(ErrorCode::Unsupported, message));
+    };
+    let seal_name = ChannelDefinition::seal_name(&channel.name);
+    let settings = (core.config.cluster_key).open_secret(&seal_name, &channel.sealed)?;
+    let destination = Destination::new(channel.kind, &ChannelSettings::decode(&settings)?)?;
+    transport.send(&destination, messages).await
+}
+
+/// Serves a channel until it is dropped, and returns its name.
+async fn serve(core: Arc<Core>, name: ChannelName) -> ChannelName {
+    let mut pacing = Pacing::default();
+    loop {
+        let now = core.env.clock.monotonic();
+        let next = core.replica.read(|ledger| {
+            let channel = ledger.channel(&name)?;
+            Some(pacing.next(ledger, channel, now))
+        });
+        match next {
+            None => return name,
+            // A leader without a quorum may have a successor, which sends the same message.
+            Some(Some(delivery)) if core.replica.linearizable().await.is_ok() => {
+                let result = send(&core, &delivery.channel.definition, &delivery.messages).await;
+                pacing.note(delivery.queued, &result, core.env.clock.monotonic());
+                record(&core, delivery, result).await;
+            }
+            Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+/// Records the result of an attempt, unless it changes nothing. It retries the proposal, because
+/// the message would otherwise be sent again.
+async fn record(core: &Core, delivery: Delivery, result: Result<(), Fault>) {
+    let (channel, message) = (delivery.channel, delivery.queued);
+    let name = channel.definition.name;
+    let error = result.err().map(|fault| shortened(&fault.to_string()));
+    let before = channel.failure.map(|failure| failure.error);
+    match (&before, &error) {
+        (None, Some(error)) => tracing::warn!(error, "notification channel {name} fails"),
+        (Some(_), None) => tracing::info!("notification channel {name} works again"),
+        _ => {}
+    }
+    if error == before && (error.is_some() || message.is_none()) {
+        return;
+    }
+    let attempt = Action::Notify(NotifyChange::Attempt {
+        channel: name,
+        changed_at: channel.changed_at,
+        message,
+        error,
+    });
+    while core.replica.propose(attempt.clone()).await.is_err() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The content of one attempt.
+struct Delivery {
+    /// The channel as it was before the attempt.
+    channel: ChannelRecord,
+    /// The message from the queue; `None` if alerts are repeated.
+    queued: Option<QueuedMessage>,
+    messages: Vec<Message>,
+}
+
+/// Decides what a channel sends next, and when. Times are monotonic.
+#[derive(Default)]
+struct Pacing {
+    /// The version of the channel that the other fields refer to.
+    changed_at: Timestamp,
+    backoff: Duration,
+    retry_at: Duration,
+    /// The messages that the receiver rejected since the last success. The next attempt skips them,
+    /// so that one unacceptable message does not block the others.
+    rejections: usize,
+    /// When open alerts are next sent to Alertmanager again.
+    repeat_at: Duration,
+}
+
+impl Pacing {
+    fn next(
+        &mut self,
+        ledger: &Ledger,
+        channel: &ChannelRecord,
+        now: Duration,
+    ) -> Option<Delivery> {
+        if self.changed_at != channel.changed_at {
+            *self = Self {
+                changed_at: channel.changed_at,
+                ..Self::default()
+            };
+        }
+        // A successful test also clears the failure.
+        if channel.failure.is_none() {
+            (self.backoff, self.rejections) = (Duration::ZERO, 0);
+        } else if now < self.retry_at {
+            return None;
+        }
+        let message = |status, notification: &Notification| Message {
+            cluster: ledger.cluster().unwrap_or_default(),
+            status,
+            notification: notification.clone(),
+        };
+        let delivery = |queued, messages| Delivery {
+            channel: channel.clone(),
+            queued,
+            messages,
+        };
+        if channel.definition.kind == ChannelKind::Alertmanager && now >= self.repeat_at {
+            let unsent = BTreeSet::from_iter(channel.queue.iter().map(|it| it.notification));
+            let firing = (ledger.open_notifications())
+                .filter(|it| channel.definition.covers(it) && !unsent.contains(&it.id));
+            let messages = Vec::from_iter(firing.map(|it| message(Status::Firing, it)));
+            if !messages.is_empty() {
+                return Some(delivery(None, messages));
+            }
+            self.repeat_at = now + ALERT_REPEAT_INTERVAL;
+        }
+        // The messages of one problem never overtake each other.
+        let mut keys = BTreeSet::new();
+        let ready = channel.queue.iter().filter_map(|queued| {
+            let notification = ledger.notification(queued.notification)?;
+            keys.insert(&notification.key)
+                .then_some((*queued, notification))
+        });
+        let ready = Vec::from_iter(ready);
+        let (queued, notification) = ready[self.rejections.checked_rem(ready.len())?];
+        let status = match queued.resolved {
+            true => Status::Resolved,
+            false => Status::Firing,
+        };
+        Some(delivery(Some(queued), vec![message(status, notification)]))
+    }
+
+    fn note(&mut self, queued: Option<QueuedMessage>, result: &Result<(), Fault>, now: Duration) {
+        let is_rejected = result.as_ref().is_err_and(|fault| !fault.is_retryable());
+        if queued.is_none() && (result.is_ok() || is_rejected) {
+            self.repeat_at = now + ALERT_REPEAT_INTERVAL;
+        }
+        if result.is_err() {
+            self.backoff = (self.backoff * 2).clamp(FIRST_BACKOFF, MAX_BACKOFF);
+            self.retry_at = now + self.backoff;
+            self.rejections += usize::from(is_rejected);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_ledger::{Command, LogPosition};
+    use holdfast_types::SealedBytes;
+
+    /// A ledger with one channel, and its pacing.
+    struct Fixture {
+        ledger: Ledger,
+        pacing: Pacing,
+    }
+
+    impl Fixture {
+        /// Opens a notification for each key, with ids from 1.
+        fn new(kind: ChannelKind, keys: &[&str]) -> Self {
+            let mut fixture = Self {
+                ledger: Ledger::new(),
+                pacing: Pacing::default(),
+            };
+            let channel = ChannelDefinition {
+                name: "ops".parse().expect("a name"),
+                kind,
+                destination: String::new(),
+                source: None,
+                sealed: SealedBytes::default(),
+            };
+            let replace = false;
+            fixture.apply(NotifyChange::PutChannel { channel, replace });
+            for (id, key) in (1..).zip(keys) {
+                let test = Message::test(Default::default(), id, Timestamp::default());
+                let key = (*key).to_owned();
+                let opened = vec![Notification {
+                    key,
+                    ..test.notification
+                }];
+                let resolved = Vec::new();
+                fixture.apply(NotifyChange::Update { resolved, opened });
+            }
+            fixture
+        }
+
+        fn apply(&mut self, change: NotifyChange) {
+            let command = Command {
+                at: Timestamp::default(),
+                action: Action::Notify(change),
+                call: None,
+            };
+            self.ledger.apply(LogPosition::default(), &command);
+        }
+
+        /// Makes the attempt that is due at this second, if any. Returns its messages.
+        fn attempt(&mut self, second: u64, error: Option<ErrorCode>) -> Vec<(u64, Status)> {
+            let now = Duration::from_secs(second);
+            let channel = self.ledger.channels().next().expect("a channel");
+            let Some(delivery) = self.pacing.next(&self.ledger, channel, now) else {
+                return Vec::new();
+            };
+            let result = error.map_or(Ok(()), |code| Err(Fault::new(code, "no")));
+            self.pacing.note(delivery.queued, &result, now);
+            self.apply(NotifyChange::Attempt {
+                channel: delivery.channel.definition.name,
+                changed_at: delivery.channel.changed_at,
+                message: delivery.queued,
+                error: error.map(|_| "no".to_owned()),
+            });
+            let messages = delivery.messages.iter();
+            messages.map(|it| (it.notification.id, it.status)).collect()
+        }
+
+        fn resolve(&mut self, id: u64) {
+            let (resolved, opened) = (vec![id], Vec::new());
+            self.apply(NotifyChange::Update { resolved, opened });
+        }
+    }
+
+    #[test]
+    fn the_backoff_doubles_up_to_its_limit() {
+        let mut fixture = Fixture::new(ChannelKind::Webhook, &["a", "b"]);
+        let attempts = (0..1200).filter(|&second| {
+            let messages = fixture.attempt(second, Some(ErrorCode::Unavailable));
+            assert!(messages.iter().all(|(id, _)| *id == 1));
+            !messages.is_empty()
+        });
+        let expected = [0, 1, 3, 7, 15, 31, 63, 127, 255, 511, 811, 1111];
+        assert_eq!(Vec::from_iter(attempts), expected);
+    }
+
+    #[test]
+    fn a_rejected_message_holds_up_only_its_own_problem() {
+        let mut fixture = Fixture::new(ChannelKind::Webhook, &["a"]);
+        let rejected = Some(ErrorCode::FailedPrecondition);
+        fixture.resolve(1);
+        assert_eq!(fixture.attempt(0, rejected), [(1, Status::Firing)]);
+        assert_eq!(fixture.attempt(1, None), [(1, Status::Firing)]);
+        assert_eq!(fixture.attempt(1, None), [(1, Status::Resolved)]);
+
+        let mut fixture = Fixture::new(ChannelKind::Webhook, &["a", "b"]);
+        assert_eq!(fixture.attempt(0, rejected), [(1, Status::Firing)]);
+        assert_eq!(fixture.attempt(1, None), [(2, Status::Firing)]);
+        assert_eq!(fixture.attempt(1, None), [(1, Status::Firing)]);
+        assert_eq!(fixture.attempt(1000, None), []);
+    }
+
+    #[test]
+    fn alertmanager_gets_an_alert_again_for_as_long_as_it_fires() {
+        let mut fixture = Fixture::new(ChannelKind::Alertmanager, &["a"]);
+        let attempts = (0..150).filter(|&second| !fixture.attempt(second, None).is_empty());
+        assert_eq!(Vec::from_iter(attempts), [0, 60, 120]);
+        fixture.resolve(1);
+        assert_eq!(fixture.attempt(150, None), [(1, Status::Resolved)]);
+        assert_eq!(fixture.attempt(1000, None), []);
+    }
+}

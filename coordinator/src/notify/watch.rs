@@ -1,0 +1,103 @@
+//! The notification watch opens a notification for each new alert of the cluster's health, and
+//! resolves those whose alert has ended. It proposes nothing while the two agree.
+
+use holdfast_client::{Alert, Health};
+use holdfast_ledger::{Action, MAX_OPEN_NOTIFICATIONS, NotifyChange};
+use holdfast_proto::v1;
+use holdfast_types::{Fault, Notification, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::shortened;
+use crate::actors::term_loop::TermLoop;
+use crate::api::Coordinator;
+use crate::core::Core;
+use crate::leader_term::LeaderTerm;
+
+/// The least time between two rounds.
+const PAUSE: Duration = Duration::from_secs(1);
+/// After a slow round, the pause is this many times as long as the round, up to [`MAX_PAUSE`].
+const PAUSE_FACTOR: u32 = 20;
+const MAX_PAUSE: Duration = Duration::from_secs(20);
+/// The most notifications that one command opens. The next round takes the rest.
+const MAX_OPENED: usize = 100;
+
+/// Starts the notification watch of a leader term.
+pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
+    TermLoop::start("notification watch", core, term, |core, _| async move {
+        let api = Coordinator::new(Arc::clone(&core)).local();
+        loop {
+            let began = core.env.clock.monotonic();
+            let has_channels = core.replica.read(|it| it.channels().next().is_some());
+            if has_channels
+                && core.replica.is_upgraded()
+                && let Err(fault) = round(&core, &api).await
+            {
+                tracing::debug!(%fault, "notifications are not updated yet");
+            }
+            let took = core.env.clock.monotonic().saturating_sub(began);
+            tokio::time::sleep((took * PAUSE_FACTOR).clamp(PAUSE, MAX_PAUSE)).await;
+        }
+    })
+}
+
+async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
+    // No alert depends on the list of jobs.
+    let jobs = v1::ListJobsRequest {
+        limit: 1,
+        ..v1::ListJobsRequest::default()
+    };
+    let mut health = Health::ask(api, jobs).await?;
+    // An incomplete picture would resolve problems that it only fails to show.
+    if let Some(fault) = health.unanswered.pop() {
+        return Err(fault);
+    }
+    if health.status.leader != health.status.node {
+        return Ok(());
+    }
+    let now = core.env.clock.now();
+    let alerts = health.alerts(now);
+    let open: Vec<Notification> =
+        (core.replica).read(|ledger| ledger.open_notifications().cloned().collect());
+
+    let current = BTreeSet::from_iter(alerts.iter().map(|alert| &alert.key));
+    let (lasting, ended): (Vec<_>, Vec<_>) = (open.iter())
+        .partition(|it| current.contains(&it.key) || health.may_persist(&it.key, it.since));
+    let capacity = MAX_OPEN_NOTIFICATIONS.saturating_sub(lasting.len());
+    let mut keys = BTreeSet::from_iter(lasting.iter().map(|it| &it.key));
+    let new = alerts.iter().filter(|&alert| keys.insert(&alert.key));
+    let new = new.take(capacity.min(MAX_OPENED));
+    let opened = Vec::from_iter(new.map(|alert| notification(core, alert, now)));
+    if opened.is_empty() && ended.is_empty() {
+        return Ok(());
+    }
+
+    let change = NotifyChange::Update {
+        resolved: ended.iter().map(|it| it.id).collect(),
+        opened: opened.clone(),
+    };
+    core.replica.make(Action::Notify(change)).await?;
+    for it in ended {
+        tracing::info!("notification {} resolved", it.key);
+    }
+    for it in opened {
+        tracing::info!("notification {} opened: {}", it.key, it.summary);
+    }
+    Ok(())
+}
+
+fn notification(core: &Core, alert: &Alert, now: Timestamp) -> Notification {
+    let problem = &alert.problem;
+    Notification {
+        id: core.ids.next(now).0,
+        key: alert.key.clone(),
+        event: alert.event.as_str().to_owned(),
+        level: problem.level.to_string(),
+        source: alert.source.parse().ok(),
+        summary: shortened(&problem.what),
+        remedy: shortened(&problem.remedy),
+        since: problem.since.map_or(now, |since| since.min(now)),
+        resolved: None,
+    }
+}
