@@ -21,8 +21,8 @@ export async function checkLooks(page, axeSource) {
   await check("dark", { runOnly: ["color-contrast", "link-in-text-block"] });
   await page.setViewportSize(PHONE);
   const width = await page.evaluate(() => document.documentElement.scrollWidth);
-  assert(width <= PHONE.width, `${page.url()} is ${width} pixels wide on a phone`);
   await page.setViewportSize(desk);
+  assert(width <= PHONE.width, `${page.url()} is ${width} pixels wide on a phone`);
 }
 
 export async function morning({ page }) {
@@ -60,12 +60,14 @@ export async function morning({ page }) {
 export async function everyPage({ page, checkLooks }) {
   const kindOf = (path) => path.split("?")[0].replace(/\d+$/, "ID");
   const paths = new Map(["/", "/login", "/no-such-page"].map((path) => [path, path]));
+  const errors = [];
   for (const path of paths.values()) {
     await page.goto(path);
     await page.waitForFunction(() => !document.querySelector("[aria-busy], #main[data-zone='']"));
-    await checkLooks();
+    await checkLooks().catch((error) => errors.push(error.message));
     const links = await page.locator("a[href^='/']").evaluateAll((all) => all.map((it) => it.getAttribute("href")));
     for (const link of links) if (!paths.has(kindOf(link))) paths.set(kindOf(link), link);
   }
+  assert(errors.length === 0, errors.join("\n"));
   return [...paths.keys()];
 }
