@@ -1,7 +1,7 @@
 //! Restores with the keys that a schedule stores.
 
-use super::{DENIED, VAULT, code, program, restore, schedule, store, two_sources};
-use crate::scene::{full, play};
+use super::{DENIED, EU, VAULT, code, program, restore, schedule, store, two_sources};
+use crate::scene::{WorkerBehaviour, full, play};
 use holdfast_client::ControlApi;
 use holdfast_proto::v1;
 use holdfast_types::ErrorCode;
@@ -20,6 +20,7 @@ fn keys(passphrase: &str, schedule: u64) -> Option<v1::EncryptionKeys> {
 fn only_an_admin_of_its_source_uses_a_schedules_keys_and_only_in_its_collection() {
     play(async {
         let scene = two_sources().await;
+        let _worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
         let api = &scene.api;
         let allowed = api.allow_store(store(ELSEWHERE, "bank")).await;
         allowed.expect("allowed");
