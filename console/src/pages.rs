@@ -6,6 +6,7 @@ mod job;
 pub(crate) mod jobs;
 pub(crate) mod login;
 mod new_schedule;
+mod notifications;
 mod restore_tests;
 pub(crate) mod schedules;
 mod storage_estimate;
@@ -41,6 +42,8 @@ pub(crate) fn routes() -> Router {
         .route("/collections/layers", get(collections::layers))
         .route("/collections/verify", post(collections::verify))
         .route("/workers", get(workers::list))
+        .route("/notifications", get(notifications::list))
+        .route("/notifications/{verb}", post(notifications::change))
         .route("/users", get(users::list))
         .route("/users/{verb}", post(users::change))
         .route("/tokens", get(tokens::list))

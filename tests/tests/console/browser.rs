@@ -240,10 +240,12 @@ async fn an_encrypted_backup_without_a_schedule_is_restored_from_a_store_with_se
 async fn the_statements_that_dialogs_build_are_valid() {
     let node = Node::open().await;
     node.add_user("ann", "viewer");
+    let receiver = format!("http://{}/it's", node.console);
     let dialogs = json!([
         ["/users", "Grant", {"role": "restorer", "source": "bank"}],
         ["/users", "Add user", {"user": "Bob \"B\""}],
         ["/tokens", "Create token", {"name": "night-1", "role": "operator"}],
+        ["/notifications", "Add channel", {"name": "ops", "kind": "slack", "url": receiver}],
     ]);
     let statements = play(&node, "statements", &dialogs);
     for statement in statements.as_array().expect("a list") {
@@ -254,6 +256,7 @@ async fn the_statements_that_dialogs_build_are_valid() {
         ("/users", "restorer on source bank"),
         ("/users", "Bob &quot;B&quot;"),
         ("/tokens?q=night-1", "operator on the cluster"),
+        ("/notifications", "channel-ops"),
     ] {
         assert!(visitor.read(path).await.contains(text), "{text}");
     }

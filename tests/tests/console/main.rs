@@ -3,5 +3,6 @@
 mod browser;
 mod fixture;
 mod guards;
+mod notifications;
 mod pages;
 mod sessions;

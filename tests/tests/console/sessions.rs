@@ -141,6 +141,7 @@ async fn a_viewer_is_offered_no_change_and_is_refused_one() {
         ("/users", "/users/"),
         ("/tokens", "/tokens/create"),
         ("/workers", "/audit"),
+        ("/workers", "/notifications"),
         ("/jobs", "/restore"),
     ] {
         assert!(admin.read(path).await.contains(offer), "{path} {offer}");
