@@ -85,7 +85,7 @@ pub enum Interface {
     Grpc,
     /// The SQL port.
     Sql,
-    /// The metrics port.
+    /// The metrics port or the console.
     Http,
 }
 
