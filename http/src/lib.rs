@@ -11,7 +11,7 @@
 #![warn(missing_debug_implementations)]
 
 use async_trait::async_trait;
-use holdfast_env::{AddressPolicy, Entropy, Env};
+use holdfast_env::{AddressPolicy, Entropy, Env, is_loopback};
 use holdfast_types::{ErrorCode, Fault};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -61,7 +61,11 @@ impl GuardedConnector {
     /// The URL names a refused address, or the authorities are unusable.
     pub fn post(&self, url: &Url) -> Result<reqwest::RequestBuilder, Fault> {
         check_url(&self.policy, url)?;
-        let client = self.client_with(true, Policy::none()).map_err(|error| {
+        // A proxy would carry the request, and any password in it, off this machine.
+        let is_local = is_loopback(&format!("{}:0", url.host_str().unwrap_or_default()));
+        let builder = self.builder(true, Policy::none());
+        let client = builder.and_then(|it| if is_local { it.no_proxy() } else { it }.build());
+        let client = client.map_err(|error| {
             let message = format!("the HTTP client cannot be created: {error}");
             Fault::new(ErrorCode::FailedPrecondition, message)
                 .hint("check the certificate authorities of the system, and the given ones")
@@ -75,12 +79,16 @@ impl GuardedConnector {
             Ok(()) => Policy::default().redirect(attempt),
             Err(fault) => attempt.error(fault),
         });
-        self.client_with(allow_http, redirects)
+        self.builder(allow_http, redirects)?.build()
     }
 
-    fn client_with(&self, allow_http: bool, redirects: Policy) -> reqwest::Result<reqwest::Client> {
+    fn builder(
+        &self,
+        allow_http: bool,
+        redirects: Policy,
+    ) -> reqwest::Result<reqwest::ClientBuilder> {
         let pem = self.certificates.as_deref().unwrap_or_default();
-        reqwest::Client::builder()
+        Ok(reqwest::Client::builder()
             .user_agent(USER_AGENT)
             .tls_certs_merge(reqwest::Certificate::from_pem_bundle(pem)?)
             .https_only(!allow_http)
@@ -95,8 +103,7 @@ impl GuardedConnector {
             .no_zstd()
             .no_deflate()
             .redirect(redirects)
-            .dns_resolver(Arc::new(self.clone()))
-            .build()
+            .dns_resolver(Arc::new(self.clone())))
     }
 }
 

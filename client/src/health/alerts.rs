@@ -43,6 +43,12 @@ impl Event {
     fn key(self, subject: &str) -> String {
         format!("{}/{subject}", self.as_str())
     }
+
+    /// Returns the key of this event for a schedule.
+    #[must_use]
+    pub fn schedule_key(self, schedule: u64) -> String {
+        self.key(&schedule_subject(schedule))
+    }
 }
 
 /// A problem that notification channels receive.
@@ -79,7 +85,13 @@ impl Health {
             let events = [Event::Overdue, Event::Failed, Event::ChainEnded];
             !is_quiet
                 && time(&schedule.newest_backup).is_none_or(|newest| newest < since)
-                && (events.iter()).any(|event| event.key(&schedule_subject(schedule)) == key)
+                && (events.iter()).any(|event| event.schedule_key(schedule.id) == key)
+        };
+        // A paused schedule has no time for its next test.
+        let of_test = |schedule: &v1::Schedule| {
+            schedule.status != "ACTIVE"
+                && schedule.restore_test.is_some()
+                && Event::RestoreTestOverdue.schedule_key(schedule.id) == key
         };
         // A new leader knows nothing about a hold until it has checked the member.
         let subject = key.split_once('/').map_or("", |(_, subject)| subject);
@@ -91,7 +103,10 @@ impl Health {
                         && !hold.missing_on.iter().any(|it| it == member)
                 })
         };
-        self.schedules.iter().any(of_schedule) || self.status.holds.iter().any(of_hold)
+        self.schedules
+            .iter()
+            .any(|it| of_schedule(it) || of_test(it))
+            || self.status.holds.iter().any(of_hold)
     }
 
     /// Reports the notification channels whose last attempt failed.
@@ -123,7 +138,7 @@ impl Problems {
     }
 
     pub(super) fn alert_schedule(&mut self, event: Event, schedule: &v1::Schedule) {
-        self.alert(event, &schedule.source, &schedule_subject(schedule));
+        self.alert(event, &schedule.source, &schedule_subject(schedule.id));
     }
 
     /// Alerts only if the schedule's state is a failure or an ended chain.
@@ -153,8 +168,8 @@ impl Problems {
     }
 }
 
-fn schedule_subject(schedule: &v1::Schedule) -> String {
-    format!("schedule/{}", schedule.id)
+fn schedule_subject(schedule: u64) -> String {
+    format!("schedule/{schedule}")
 }
 
 fn hold_subject(hold: &v1::Hold, member: &str) -> String {
@@ -240,8 +255,16 @@ mod tests {
     #[test]
     fn an_alert_persists_until_its_end_is_certain() {
         let (failed, budget) = ("failed/schedule/7", "log_budget/hold/5/m");
-        let cases: [(Change, &str, bool); 10] = [
+        let cases: [(Change, &str, bool); 11] = [
             (|_| {}, failed, false),
+            (
+                |it| {
+                    it.schedules[0].status = "PAUSED".into();
+                    it.schedules[0].restore_test = Some(v1::RestoreTest::default());
+                },
+                "restore_test_overdue/schedule/7",
+                true,
+            ),
             (|it| it.schedules[0].running = vec![9], failed, true),
             (|it| it.schedules[0].status = "PAUSED".into(), failed, true),
             (

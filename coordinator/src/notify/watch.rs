@@ -1,7 +1,7 @@
 //! The notification watch opens a notification for each new alert of the cluster's health, and
 //! resolves those whose alert has ended. It proposes nothing while the two agree.
 
-use holdfast_client::{Alert, Health};
+use holdfast_client::{Alert, Event, Health};
 use holdfast_ledger::{Action, MAX_OPEN_NOTIFICATIONS, NotifyChange};
 use holdfast_proto::v1;
 use holdfast_types::{Fault, Notification, Timestamp};
@@ -61,7 +61,12 @@ async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
     let open: Vec<Notification> =
         (core.replica).read(|ledger| ledger.open_notifications().cloned().collect());
 
-    let current = BTreeSet::from_iter(alerts.iter().map(|alert| &alert.key));
+    // Health shows no failure while the next run is under way, but only a success ends one.
+    let failing: Vec<String> = core.replica.read(|ledger| {
+        let failing = ledger.schedules().filter(|it| it.failures_in_a_row > 0);
+        (failing.map(|it| Event::Failed.schedule_key(it.id.0))).collect()
+    });
+    let current = BTreeSet::from_iter(alerts.iter().map(|alert| &alert.key).chain(&failing));
     let (lasting, ended): (Vec<_>, Vec<_>) = (open.iter())
         .partition(|it| current.contains(&it.key) || health.may_persist(&it.key, it.since));
     let capacity = MAX_OPEN_NOTIFICATIONS.saturating_sub(lasting.len());

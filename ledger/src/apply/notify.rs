@@ -172,10 +172,11 @@ impl NotifyState {
         self.notifications
             .retain(|id, it| it.resolved.is_none() || queued.contains(id));
 
-        let newest_first = self.notifications.values().rev();
-        let resolved = newest_first.filter(|it| it.resolved.is_some());
-        let excess = resolved.skip(MAX_RESOLVED_NOTIFICATIONS);
-        let excess: BTreeSet<u64> = excess.map(|it| it.id).collect();
+        // Go by the end of a problem: working channels still need the one that has just ended.
+        let all = self.notifications.values();
+        let resolved = BTreeSet::from_iter(all.filter_map(|it| Some((it.resolved?, it.id))));
+        let excess = resolved.iter().rev().skip(MAX_RESOLVED_NOTIFICATIONS);
+        let excess: BTreeSet<u64> = excess.map(|(_, id)| *id).collect();
         self.notifications.retain(|id, _| !excess.contains(id));
         for channel in self.channels.values_mut() {
             let before = channel.queue.len();

@@ -216,6 +216,20 @@ fn a_dead_channel_loses_its_oldest_resolved_notifications() {
 }
 
 #[test]
+fn the_end_of_an_old_problem_is_not_discarded_for_a_dead_channel() {
+    let mut world = World::new();
+    world.done(put("dead", "", false));
+    world.done(update(Vec::new(), vec![notification(1, "old", "app")]));
+    for id in 2..=MAX_RESOLVED_NOTIFICATIONS as u64 + 1 {
+        world.done(update(Vec::new(), vec![notification(id, "short", "app")]));
+        world.done(resolve(id));
+    }
+    world.pass(1000);
+    world.done(resolve(1));
+    assert_eq!(queue(&world, "dead").last(), Some(&(1, true)));
+}
+
+#[test]
 fn the_settings_of_a_channel_are_sealed_again() {
     let mut world = World::new();
     world.done(put("ops", "", false));
