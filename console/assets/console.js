@@ -176,7 +176,7 @@
       name: (text) => quote(text, '"'),
       text: (text) => quote(text, "'"),
       word: (text) => text,
-      secret: () => "'*****'",
+      secret: () => ":'secret'",
     };
     block.querySelector("code").textContent = block.dataset.template
       .replace(/\[(.*?\{(\w+):.*?)\]/g, (_, part, name) => (value(name) ? part : ""))

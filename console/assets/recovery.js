@@ -78,6 +78,7 @@ function discardContents() {
 
 async function loadContents(more) {
   const signal = discardContents();
+  const typed = byId("time").value;
   try {
     swap(await post("contents", signal, more), "timeline", "instant", "chains", "objects");
   } catch (error) {
@@ -90,7 +91,8 @@ async function loadContents(more) {
   }
   form.removeAttribute("aria-busy");
   byId("failure").replaceChildren();
-  byId("time").value = byId("instant").dataset.typed ?? "";
+  // Keep what the reader has typed since the request.
+  if (byId("time").value === typed) byId("time").value = byId("instant").dataset.typed ?? "";
   if (form.querySelector("[data-needs-access]")) byId("access").open = true;
   filter();
   remember();

@@ -29,6 +29,7 @@ use axum::routing::{get, post};
 use holdfast_client::protected_until;
 use maud::html;
 
+pub(crate) use self::backups::without_secrets;
 pub(crate) use self::form::form;
 use crate::context::Context;
 use crate::layout::Section;

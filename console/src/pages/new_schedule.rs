@@ -8,6 +8,7 @@ use super::{restore_tests, storage_estimate};
 use crate::context::Context;
 use crate::layout::Section;
 use crate::reply::{self, Reply};
+use crate::restore::without_secrets;
 use crate::ui;
 
 /// The number of upcoming runs in the preview.
@@ -135,9 +136,9 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
         flag(request.revision_history, "revision_history"),
         flag(
             encryption == "passphrase",
-            "encryption_passphrase = '*****'",
+            "encryption_passphrase = :'passphrase'",
         ),
-        flag(encryption == "kms", "kms = '*****'"),
+        flag(encryption == "kms", "kms = :'kms'"),
     ];
     let schedule_options = [
         setting("first_run", &request.first_run),
@@ -159,7 +160,10 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
             databases.map(|name| quote_name(name)).collect()
         ),
         quote_name(&request.source),
-        quote_text(&request.into),
+        match without_secrets(&request.into) == request.into {
+            true => quote_text(&request.into),
+            false => ":'collection'".to_owned(),
+        },
         clause("\n  WITH", backup_options.into_iter().flatten().collect()),
         quote_text(&request.recurring),
         match request.full_backup.as_str() {

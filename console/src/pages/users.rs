@@ -141,7 +141,7 @@ fn add(cx: &Context) -> Markup {
         title: "Add the user",
         effect: "Grant the user a role afterwards.",
         path: "/users/add",
-        template: "CREATE USER {user:name} WITH PASSWORD '*****';",
+        template: "CREATE USER {user:name} WITH PASSWORD :'password';",
         fields: html! {
             (ui::field("Name", "", html! { input name="user" autocomplete="off" required; }))
             (password_field())
@@ -168,7 +168,7 @@ fn actions(cx: &Context, user: &str, role_controls: &Markup) -> Markup {
         title: "Set the password",
         effect: &format!("All sessions of {user} end."),
         path: &path("password"),
-        sql: &format!("ALTER USER {name} WITH PASSWORD '*****';"),
+        sql: &format!("ALTER USER {name} WITH PASSWORD :'password';"),
         fields: password_field(),
         ..Action::default()
     };

@@ -188,7 +188,7 @@ pub(super) fn first_and_others(stores: &[String]) -> (String, Vec<String>) {
 }
 
 /// Returns a URI without its parameters. A mistyped one may have credentials in its path.
-pub(super) fn without_secrets(uri: &str) -> &str {
+pub(crate) fn without_secrets(uri: &str) -> &str {
     let address = uri.split('?').next().unwrap_or_default();
     match address.contains(['@', '&']) && !address.starts_with("file:") {
         true => "URI",

@@ -82,7 +82,7 @@ pub(crate) struct Action<'a> {
     pub(crate) sql: &'a str,
     /// Replaces `sql` if the statement depends on `fields`. The script fills in `{field:name}` as
     /// an identifier, `{field:text}` as a string, `{field:word}` as the keyword of a menu, and
-    /// `{field:secret}` as asterisks. It leaves out a part in `[ ]` whose field is empty.
+    /// `{field:secret}` as `:'secret'`. It leaves out a part in `[ ]` whose field is empty.
     pub(crate) template: &'a str,
     /// Further controls of the form.
     pub(crate) fields: Markup,

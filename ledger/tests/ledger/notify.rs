@@ -224,7 +224,6 @@ fn the_end_of_an_old_problem_is_not_discarded_for_a_dead_channel() {
         world.done(update(Vec::new(), vec![notification(id, "short", "app")]));
         world.done(resolve(id));
     }
-    world.pass(1000);
     world.done(resolve(1));
     assert_eq!(queue(&world, "dead").last(), Some(&(1, true)));
 }

@@ -249,7 +249,8 @@ async fn the_statements_that_dialogs_build_are_valid() {
     ]);
     let statements = play(&node, "statements", &dialogs);
     for statement in statements.as_array().expect("a list") {
-        node.sql(statement.as_str().expect("a text"));
+        let statement = statement.as_str().expect("a text");
+        node.sql(&statement.replace(":'password'", &format!("'{PASSWORD}'")));
     }
     let mut visitor = node.visitor("http");
     for (path, text) in [
