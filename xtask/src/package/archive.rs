@@ -19,6 +19,7 @@ pub(super) fn build(release: &Release) -> Result<()> {
     for (name, text) in pages(&release.root)? {
         write(&documents.join(name), &text)?;
     }
+    copy_all(&release.source("docs/images"), &documents.join("images"))?;
     copy_all(
         &release.source("packaging/kubernetes"),
         &documents.join("kubernetes"),
