@@ -394,7 +394,7 @@ fn authorities_of_the_system_and_the_manuals_certificates_are_enough() {
         .collect();
     let parameters = format!("sslmode=verify-full&sslrootcert={text}");
     let (succeeded, messages) = backup("localhost", &parameters, "root.crt", "refused");
-    assert!(!succeeded && messages.contains("from files"), "{messages}");
+    assert!(!succeeded && messages.contains("as files"), "{messages}");
 }
 
 #[test]
