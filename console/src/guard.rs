@@ -1,6 +1,6 @@
 //! Decides whether a request may reach the console at all, before anybody is logged in.
 
-use holdfast_env::is_loopback;
+use holdfast_env::{is_loopback, is_loopback_host};
 use holdfast_types::{ErrorCode, Fault};
 use http::uri::Authority;
 use http::{HeaderMap, header};
@@ -22,7 +22,7 @@ pub(crate) fn check_connection(
     requires_authentication: bool,
 ) -> Result<(), Fault> {
     let host = text(headers, header::HOST).and_then(|host| host.parse::<Authority>().ok());
-    let names_loopback = host.is_some_and(|host| is_loopback(&format!("{}:0", host.host())));
+    let names_loopback = host.is_some_and(|host| is_loopback_host(host.host()));
     let (message, hint) = match (is_loopback(peer), names_loopback) {
         (true, true) => return Ok(()),
         _ if requires_authentication && is_tls => return Ok(()),

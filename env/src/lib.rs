@@ -29,7 +29,7 @@ pub use entropy::Entropy;
 pub use log_limit::LogLimit;
 pub use net::{Connection, Listener, Net, Socket};
 pub use path_policy::{PathPolicy, PathUse};
-pub use peer::{Identity, PeerIdentity, PlaintextPolicy, is_loopback};
+pub use peer::{Identity, PeerIdentity, PlaintextPolicy, is_loopback, is_loopback_host};
 pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet};
 #[cfg(feature = "redb")]
 pub use redb_backend::RedbFile;

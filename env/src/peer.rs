@@ -12,6 +12,12 @@ pub fn is_loopback(address: &str) -> bool {
     }
 }
 
+/// Like [`is_loopback`], for a host as a URL has it: without a port, and IPv6 in brackets.
+#[must_use]
+pub fn is_loopback_host(host: &str) -> bool {
+    is_loopback(&format!("{host}:0"))
+}
+
 /// What the other end of a connection has proved about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Identity {

@@ -11,7 +11,7 @@
 #![warn(missing_debug_implementations)]
 
 use async_trait::async_trait;
-use holdfast_env::{AddressPolicy, Entropy, Env, is_loopback};
+use holdfast_env::{AddressPolicy, Entropy, Env, is_loopback_host};
 use holdfast_types::{ErrorCode, Fault};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -62,7 +62,7 @@ impl GuardedConnector {
     pub fn post(&self, url: &Url) -> Result<reqwest::RequestBuilder, Fault> {
         check_url(&self.policy, url)?;
         // A proxy would carry the request, and any password in it, off this machine.
-        let is_local = is_loopback(&format!("{}:0", url.host_str().unwrap_or_default()));
+        let is_local = url.host_str().is_some_and(is_loopback_host);
         let builder = self.builder(true, Policy::none());
         let client = builder.and_then(|it| if is_local { it.no_proxy() } else { it }.build());
         let client = client.map_err(|error| {

@@ -3,7 +3,7 @@
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_env::is_loopback;
+use holdfast_env::is_loopback_host;
 use holdfast_types::{ChannelKind, ErrorCode, Fault, Secret};
 use lettre::message::Mailbox;
 use percent_encoding::percent_decode_str;
@@ -182,7 +182,7 @@ fn check_web(kind: ChannelKind, url: &Url, settings: &ChannelSettings) -> Result
         return Err(invalid(format!("a channel of kind {kind} takes no secret"))
             .hint("for basic authentication, use https://USER:PASSWORD@HOST"));
     }
-    let is_local = is_loopback(&format!("{}:0", url.host_str().unwrap_or_default()));
+    let is_local = url.host_str().is_some_and(is_loopback_host);
     if url.password().is_some() && url.scheme() == "http" && !is_local {
         return Err(
             invalid("a password is not sent to another machine without TLS").hint("use https://"),
