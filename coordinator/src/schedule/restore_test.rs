@@ -41,7 +41,7 @@ impl RestoreTestOptions<'_> {
         };
         let recurring = self.recurring.or(before.map(|test| test.cron.as_str()));
         let Some(cron) = read_cadence(recurring.unwrap_or_default())? else {
-            if self.into.is_some_and(|name| !name.is_empty()) {
+            if before.is_none() && into.is_some() {
                 let message = "a scratch source is given, but no restore test";
                 return Err(Fault::new(ErrorCode::InvalidArgument, message)
                     .hint("also say how often to test, such as weekly"));

@@ -49,7 +49,9 @@ fn a_restore_test_needs_the_right_to_restore_on_both_sources() {
         let verb = "test".to_owned();
         let run = operator.control_schedule(v1::ControlScheduleRequest { schedule: id, verb });
         assert_eq!(code(run.await), Some(ErrorCode::FailedPrecondition));
-        let removed = restorer.alter_schedule(alter(Some("never"), None)).await;
+        let removed = restorer
+            .alter_schedule(alter(Some("never"), Some("shop")))
+            .await;
         assert_eq!(removed.expect("removed").schedules[0].restore_test, None);
 
         // Once the schedule has keys, only an admin may put them to use.
