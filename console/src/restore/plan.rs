@@ -152,6 +152,7 @@ pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
     Ok(reply::html(html! {
         div id="plan" data-placeholder=(placeholder) {
             (hidden("proposed", &proposed))
+            @if new_name == object.name() { (hidden("keeps_name", "1")) }
             (hidden("request_key", &cx.request_key()))
             div.stack.pad {
                 (summary(&cx, &object, new_name, &request))
@@ -251,6 +252,8 @@ pub(super) async fn start(cx: Context, Path(name): Path<String>) -> Reply {
     let source = source::find(&sources, &name)?;
     let (_, mut request) = read(&cx, source, cx.raw_param("proposed"))?;
     request.request_key = cx.param("request_key").to_owned();
+    // If the name was taken after the dry run, fail rather than restore under another one.
+    request.new_name_if_exists &= !cx.flag("keeps_name");
     let job = cx.api.submit_restore(request).await?.job;
     Ok(reply::html(
         html! { a id="started" href={ "/jobs/" (job) } { "Job " (job) } },

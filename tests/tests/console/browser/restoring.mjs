@@ -33,6 +33,7 @@ export async function justDropped({ page }, { table }) {
 
   // Both requests of a double click reach the server, even though the button prevents that.
   await page.route("**/restore", async (route) => {
+    assert.match(route.request().postData(), /keeps_name=1/);
     const [response] = await Promise.all([route.fetch(), route.fetch()]);
     await route.fulfill({ response });
   });
