@@ -60,10 +60,16 @@ fn amount(rows: &mut Vec<u8>, cents: u64) {
         digits.push((whole / 10_000) as u16);
     }
     digits.push((whole % 10_000) as u16);
-    let weight = digits.len() as u16 - 1;
+    let mut weight = digits.len() as u16 - 1;
     if fraction > 0 {
         digits.push(fraction);
     }
+    // The server sends no leading or trailing zero digits.
+    if whole == 0 {
+        digits.remove(0);
+        weight = if fraction > 0 { u16::MAX } else { 0 };
+    }
+    digits.pop_if(|digit| *digit == 0);
     let mut bytes = Vec::new();
     for part in [digits.len() as u16, weight, 0, 2].iter().chain(&digits) {
         bytes.extend_from_slice(&part.to_be_bytes());
