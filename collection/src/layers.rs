@@ -99,6 +99,10 @@ impl CollectionStore {
         chunks: Vec<Bytes>,
         summary: &TupleFileSummary,
     ) -> Result<ObjectRef, Fault> {
+        if summary.needs_encryption && !self.envelope().is_sealed() {
+            let message = format!("object {name} was written for an encrypted chain");
+            return Err(Fault::new(ErrorCode::Internal, message));
+        }
         let object = summary.object_ref(name.to_string());
         self.put_object(path, ObjectKind::Tuples, chunks, object)
             .await

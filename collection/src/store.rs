@@ -247,7 +247,9 @@ impl CollectionStore {
         &self.inner.env
     }
 
-    pub(crate) fn envelope(&self) -> &Envelope {
+    /// Returns the framing of the chain's objects.
+    #[must_use]
+    pub fn envelope(&self) -> &Envelope {
         &self.envelope
     }
 

@@ -13,8 +13,9 @@ use holdfast_collection::{
 };
 use holdfast_env::Env;
 use holdfast_format::{
-    CatalogFile, LayerTotals, Manifest, ManifestEntry, PartWriter, SpanFileOptions,
-    SpanFileSummary, SpanFileWriter, TupleFileOptions, TupleFileReader, TupleFileWriter,
+    CatalogFile, DataKey, Envelope, LayerTotals, Manifest, ManifestEntry, PartWriter,
+    SpanFileOptions, SpanFileSummary, SpanFileWriter, TupleFileOptions, TupleFileReader,
+    TupleFileWriter,
 };
 use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
 use holdfast_types::{
@@ -422,6 +423,21 @@ async fn a_tuple_file_is_kept_and_verified_like_any_object() {
             .expect("looked at");
         assert_eq!(report.is_sound(), is_sound, "{report:?}");
     }
+}
+
+#[tokio::test]
+async fn a_file_for_encryption_is_not_stored_in_clear() {
+    let place = TempCollection::new().await;
+    let envelope = Envelope::Sealed(DataKey::from_slice(&[7; 32]).expect("32 bytes"));
+    let writer = TupleFileWriter::new(1, TupleFileOptions::default()).expect("a level");
+    let (bytes, summary) = writer.for_envelope(&envelope).finish().expect("closes");
+    let task = TaskId {
+        job: JobId(1),
+        index: 0,
+    };
+    let (path, name) = (path(), DataName::tuples(task, Epoch(1), 0));
+    let put = place.store.put_tuples(&path, name, vec![bytes], &summary);
+    assert_eq!(put.await.expect_err("no key").code, ErrorCode::Internal);
 }
 
 #[tokio::test]

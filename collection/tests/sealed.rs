@@ -146,7 +146,8 @@ async fn layer(world: &World, key: &DataKey, second: u64) -> Vec<ManifestEntry> 
         let put = store.put_data(&path, name, vec![bytes], &summary).await;
         objects.push(put.expect("put"));
     }
-    let mut writer = TupleFileWriter::new(1, TupleFileOptions::default()).expect("a level");
+    let writer = TupleFileWriter::new(1, TupleFileOptions::default()).expect("a level");
+    let mut writer = writer.for_envelope(store.envelope());
     let tuples: Vec<u8> = (0..400)
         .flat_map(|at| {
             let row = row(at);

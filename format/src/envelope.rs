@@ -45,8 +45,9 @@ impl Envelope {
         matches!(self, Self::Sealed(_))
     }
 
-    /// Frames an object, given its bytes in pieces and their digest. Encryption binds the content
-    /// to `path`, the object's key in the collection. The output is deterministic.
+    /// Frames an object, given its bytes in pieces and their digest. For encryption, any digest
+    /// that identifies the bytes will do. Encryption binds the content to `path`, the object's key
+    /// in the collection. The output is deterministic.
     ///
     /// # Errors
     /// None for [`Envelope::Clear`]; `Internal` if the object exceeds the cipher's limits.

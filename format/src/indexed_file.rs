@@ -212,9 +212,10 @@ pub(crate) fn compressor(level: i32) -> Result<zstd::bulk::Compressor<'static>, 
 
 /// Returns a block's checksum: the first half of its BLAKE3 digest.
 pub(crate) fn checksum(stored: &[u8]) -> [u8; 16] {
-    let mut half = [0u8; 16];
-    half.iter_mut()
-        .zip(Digest::of(stored).0)
-        .for_each(|(to, from)| *to = from);
-    half
+    checksum_of(Digest::of(stored))
+}
+
+/// Returns the checksum of the block with this digest.
+pub(crate) fn checksum_of(digest: Digest) -> [u8; 16] {
+    digest.0.first_chunk().copied().unwrap_or_default()
 }

@@ -15,6 +15,7 @@ mod column;
 mod decimal;
 mod decoder;
 mod dictionary;
+mod fields;
 mod index;
 mod numbers;
 mod reader;
@@ -23,7 +24,7 @@ mod rows;
 mod shuffle;
 mod streams;
 mod summary;
-mod word_list;
+mod table;
 mod words;
 mod writer;
 
@@ -40,12 +41,14 @@ const FORM: FileForm = FileForm {
     what: "a tuple file",
     header_magic: b"HFTUPL\r\n",
     trailer_magic: b"HFTPEND\n",
-    newest: 2,
+    newest: VERSION_LARGE_DICTIONARY,
 };
 /// The version of files with uncompressed columns, which need nothing beyond version 1.
 const VERSION_PLAIN: u16 = 1;
-/// The version of all other files. It adds recoded columns.
-const VERSION: u16 = 2;
+/// The version that adds recoded columns.
+const VERSION_RECODED: u16 = 2;
+/// The version that adds large dictionaries. Only a file that has one uses it.
+const VERSION_LARGE_DICTIONARY: u16 = 3;
 /// The maximum number of columns. COPY's field count is a signed 16-bit number.
 const MAX_COLUMNS: u16 = i16::MAX as u16;
 /// The maximum length of a row that PostgreSQL sends.
@@ -88,6 +91,8 @@ mod head {
     pub(super) const LENGTHS: u8 = 0b1100;
     /// The data are shuffled.
     pub(super) const SHUFFLED: u8 = 1 << 4;
+    /// In a dictionary column: the dictionary is large. Since version 3.
+    pub(super) const LARGE: u8 = SHUFFLED;
     /// The bit offset of the recoding method, which is 0 if the fields are not recoded.
     pub(super) const RECODED_SHIFT: u8 = 5;
     /// The mask for the recoding method. Since version 2.

@@ -1,8 +1,9 @@
 //! What a version wrote is read for ever, and written the same today. The bytes of version 1 are in
 //! `tests/compat/format-v1/`, and what version 2 brought (PostgreSQL: its positions, tuple files,
 //! and catalog files) is in `tests/compat/format-v2/`; version 3 brought columns that are recoded
-//! in tuple files, in `tests/compat/format-v3/`. `tests/compat/localities-v1/` has the manifest of
-//! a layer in several stores, and `tests/compat/options-v1/` one with recorded options.
+//! in tuple files, in `tests/compat/format-v3/`, and version 4 large dictionaries, in
+//! `tests/compat/format-v4/`. `tests/compat/localities-v1/` has the manifest of a layer in several
+//! stores, and `tests/compat/options-v1/` one with recorded options.
 
 #![expect(clippy::disallowed_methods, reason = "fixtures are files")]
 
@@ -171,6 +172,28 @@ fn recoded_file() -> Bytes {
     };
     let mut writer = TupleFileWriter::new(4, options).expect("a level");
     let rows = recoded_tuples();
+    assert_eq!(writer.push(&rows).expect("rows"), rows.len());
+    writer.finish().expect("closes").0
+}
+
+/// Returns rows for which version 4 has a large dictionary: one nullable column of 300 values.
+fn repeated_tuples() -> Vec<u8> {
+    let mut rows = Vec::new();
+    for row in 0..3000u32 {
+        let [low, high, ..] = Digest::of(&row.to_le_bytes()).0;
+        let number = u16::from_le_bytes([low, high]) % 300;
+        let value = Digest::of(&number.to_le_bytes()).0;
+        let field = (row % 9 != 0).then(|| &value[..usize::from(number % 12)]);
+        rows.extend(1i16.to_be_bytes());
+        rows.extend(field.map_or(-1, |field| field.len() as i32).to_be_bytes());
+        rows.extend(field.unwrap_or_default());
+    }
+    rows
+}
+
+fn dictionary_file() -> Bytes {
+    let mut writer = TupleFileWriter::new(1, TupleFileOptions::default()).expect("a level");
+    let rows = repeated_tuples();
     assert_eq!(writer.push(&rows).expect("rows"), rows.len());
     writer.finish().expect("closes").0
 }
@@ -416,15 +439,20 @@ fn tuple_files_of_version_1_are_read() {
 }
 
 #[test]
-fn tuple_files_of_version_2_are_read() {
-    let file = fixture("format-v3/tuples-recoded.hft");
-    assert_eq!(file[8], 2, "the version it says");
-    let reader = TupleFileReader::open(file).expect("sound");
-    let mut found = Vec::new();
-    for rows in reader.read() {
-        found.extend_from_slice(rows.expect("sound").bytes());
+fn tuple_files_of_versions_2_and_3_are_read() {
+    for (name, version, expected) in [
+        ("format-v3/tuples-recoded.hft", 2, recoded_tuples()),
+        ("format-v4/tuples-dictionary.hft", 3, repeated_tuples()),
+    ] {
+        let file = fixture(name);
+        assert_eq!(file[8], version, "the version of {name}");
+        let reader = TupleFileReader::open(file).expect(name);
+        let mut found = Vec::new();
+        for rows in reader.read() {
+            found.extend_from_slice(rows.expect(name).bytes());
+        }
+        assert!(found == expected, "{name}");
     }
-    assert!(found == recoded_tuples());
 }
 
 #[test]
@@ -543,6 +571,7 @@ fn compat_fixtures_are_there() {
         manifest_v2().encode().expect("encodable")
     });
     ensure("format-v3/tuples-recoded.hft", &recoded_file);
+    ensure("format-v4/tuples-dictionary.hft", &dictionary_file);
     ensure("localities-v1/MANIFEST", &|| {
         manifest_of_localities().encode().expect("encodable")
     });

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use holdfast_format::{
-    TupleDecoder, TupleFileOptions, TupleFileReader, TupleFileSummary, TupleFileWriter, TupleRow,
+    DataKey, Envelope, TupleDecoder, TupleFileOptions, TupleFileReader, TupleFileSummary,
+    TupleFileWriter, TupleRow,
 };
 use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, ObjectKind, RowCount};
 use proptest::prelude::*;
@@ -287,14 +288,21 @@ fn every_truncation_and_every_flipped_bit_is_an_error() {
 #[test]
 fn every_byte_of_a_block_may_be_anything() {
     let rows = [copy_rows(&sample_rows()), copy_rows(&recoded_rows())];
-    for (rows, level) in rows.iter().flat_map(|rows| [(rows, None), (rows, Some(1))]) {
+    let files = (rows.iter()).flat_map(|rows| [(6, rows, None), (6, rows, Some(1))]);
+    let agents = copy_rows(&agent_rows(1100, 3));
+    for (columns, rows, level) in files.chain([(1, &agents, Some(1))]) {
         let (file, _) = write(
-            6,
+            columns,
             rows,
             TupleFileOptions {
                 level,
                 ..Default::default()
             },
+        );
+        assert_eq!(
+            file[8] == 3,
+            columns == 1,
+            "only the last has a large dictionary"
         );
         let reader = TupleFileReader::open(file.clone()).expect("sound");
         let stored = file.slice(16..footer_of(&file)).to_vec();
@@ -346,11 +354,101 @@ fn numbers_decimals_and_few_values_are_recoded_and_only_in_version_2() {
     let fault = read(&older.into()).expect_err("unknown to version 1");
     assert_eq!(fault.code, ErrorCode::Corrupted);
     let mut newer = file.to_vec();
-    newer[8] = 3;
-    newer[trailer + 12] = 3;
+    newer[8] = 4;
+    newer[trailer + 12] = 4;
     reseal(&mut newer);
     let fault = read(&newer.into()).expect_err("unknown version");
     assert_eq!(fault.code, ErrorCode::Unsupported);
+}
+
+/// Returns one column of long values that repeat in random order, and some nulls.
+fn agent_rows(rows: u32, different: u32) -> Vec<Row> {
+    let random = |seed: u32| Digest::of(&seed.to_le_bytes());
+    let row = |row: u32| {
+        let [first, second, third, ..] = random(row).0;
+        let agent = u32::from_le_bytes([first, second, 0, 0]) % different;
+        let name = random(agent).to_string();
+        let value = format!("Mozilla/5.0 ({})", &name[..20 + agent as usize % 9]);
+        vec![(third > 2).then(|| value.into_bytes())]
+    };
+    (0..rows).map(row).collect()
+}
+
+#[test]
+fn repeated_values_get_a_large_dictionary_and_only_in_version_3() {
+    let rows = copy_rows(&agent_rows(60_000, 1000));
+    let (file, _) = write(1, &rows, TupleFileOptions::default());
+    assert_eq!(read(&file).expect("sound"), rows);
+    assert_eq!(file[8], 3);
+    // An index has ten bits, and an entry about fourteen bytes.
+    assert!(file.len() < 60_000 * 11 / 8 + 1000 * 16, "{}", file.len());
+    let mut older = file.to_vec();
+    let trailer = older.len() - 56;
+    (older[8], older[trailer + 12]) = (2, 2);
+    reseal(&mut older);
+    let fault = read(&older.into()).expect_err("unknown to version 2");
+    assert_eq!(fault.code, ErrorCode::Corrupted);
+}
+
+#[test]
+fn the_first_block_decides_the_version() {
+    let (repeated, distinct) = (agent_rows(4000, 300), agent_rows(4000, 60_000));
+    let options = TupleFileOptions {
+        block_rows: 4000,
+        ..TupleFileOptions::default()
+    };
+    for (blocks, version) in [
+        ([&repeated, &distinct, &repeated], 3),
+        ([&distinct, &repeated, &repeated], 2),
+    ] {
+        let rows = blocks.map(|rows| copy_rows(rows)).concat();
+        let (file, summary) = write(1, &rows, options);
+        assert_eq!(file[8], version);
+        assert_eq!(TupleFileReader::check(&file), Ok(summary));
+        assert_eq!(read(&file).expect("sound"), rows);
+    }
+}
+
+#[test]
+fn long_byte_planes_come_back() {
+    let row = |number: u32| {
+        let random = Digest::of(&number.to_le_bytes()).0;
+        let small = [0, 0, random[0] % 4, random[1]];
+        let varied = vec![b'x'; usize::from(random[2]) * 3 / 2];
+        [&small[..], &random[..16], &varied].map(|field| Some(field.to_vec()))
+    };
+    let rows: Vec<Row> = (0..15_000).map(|number| row(number).to_vec()).collect();
+    let options = TupleFileOptions {
+        block_rows: 5000,
+        ..TupleFileOptions::default()
+    };
+    for level in [Some(1), Some(3)] {
+        let (file, _) = write(3, &copy_rows(&rows), TupleFileOptions { level, ..options });
+        assert_eq!(read(&file).expect("sound"), copy_rows(&rows));
+    }
+}
+
+/// The digest decides the key of an encrypted object, so two contents must never share one.
+#[test]
+fn a_file_for_encryption_has_the_same_bytes_and_a_digest_of_its_content() {
+    let envelope = Envelope::Sealed(DataKey::from_slice(&[7; 32]).expect("32 bytes"));
+    let written = |rows: &[u8], envelope| {
+        let writer = TupleFileWriter::new(1, small(None, 2)).expect("a level");
+        let mut writer = writer.for_envelope(envelope);
+        assert_eq!(writer.push(rows), Ok(rows.len()));
+        writer.finish().expect("closes")
+    };
+    let rows = copy_rows(&vec![vec![Some(vec![0; 3])]; 5]);
+    let ((plain, of_plain), (file, summary)) =
+        (written(&rows, &Envelope::Clear), written(&rows, &envelope));
+    assert_eq!(file, plain);
+    assert!(summary.needs_encryption && !of_plain.needs_encryption);
+    assert_eq!(of_plain.digest, Digest::of(&plain));
+    for row in 1..=5 {
+        let mut other = rows.clone();
+        other[row * rows.len() / 5 - 1] = 1;
+        assert_ne!(written(&other, &envelope).1.digest, summary.digest);
+    }
 }
 
 #[test]

@@ -55,7 +55,7 @@ impl Plaintext {
     }
 }
 
-/// Encrypts an object. `digest` is the digest of the plaintext.
+/// Encrypts an object. `digest` identifies the plaintext.
 pub(super) fn seal(
     key: &DataKey,
     path: &str,

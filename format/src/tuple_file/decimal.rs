@@ -11,8 +11,18 @@ const PLACES: u16 = 4;
 const NEGATIVE: u16 = 0x4000;
 /// The largest scale: 10^18 is the highest power of ten in 64 bits.
 pub(super) const MAX_SCALE: u16 = 18;
-/// The maximum number of digits for an integer: 19 places in total, plus padding to whole digits.
-const MAX_DIGITS: usize = 8;
+
+/// The powers of ten that fit in an `i64`.
+#[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
+const POWERS: [i64; MAX_SCALE as usize + 1] = {
+    let mut powers = [1; _];
+    let mut exponent = 1;
+    while exponent < powers.len() {
+        powers[exponent] = powers[exponent - 1] * 10;
+        exponent += 1;
+    }
+    powers
+};
 
 /// Returns the scale of a field, if it is a decimal.
 pub(super) fn scale_of(field: &[u8]) -> Option<u16> {
@@ -23,6 +33,7 @@ pub(super) fn scale_of(field: &[u8]) -> Option<u16> {
 
 /// Converts a decimal of this scale to an integer. Returns `None` unless [`write`] would reproduce
 /// the same bytes.
+#[inline]
 pub(super) fn parse(field: &[u8], scale: u16) -> Option<i64> {
     let ([count, weight, sign, own_scale], rest) = head_of(field)?;
     let (digits, odd) = rest.as_chunks::<2>();
@@ -45,14 +56,16 @@ pub(super) fn parse(field: &[u8], scale: u16) -> Option<i64> {
     }
     // The number of decimal places that the digits reach; negative if they end before the point.
     let behind = i64::from(count)
-        .checked_sub(1)?
-        .checked_sub(i64::from(weight as i16))?
-        .checked_mul(i64::from(PLACES))?;
-    let missing = i64::from(scale).checked_sub(behind)?;
-    let power = 10i64.checked_pow(u32::try_from(missing.unsigned_abs()).ok()?)?;
-    number = match missing {
-        0.. => number.checked_mul(power)?,
-        _ if number.checked_rem(power)? == 0 => number.checked_div(power)?,
+        .wrapping_sub(1)
+        .wrapping_sub(i64::from(weight as i16))
+        .wrapping_mul(i64::from(PLACES));
+    // Only the last digit can reach beyond the scale, because it is not 0. Constant divisors are
+    // much faster.
+    number = match i64::from(scale).wrapping_sub(behind) {
+        missing @ 0.. => number.checked_mul(*POWERS.get(missing as usize)?)?,
+        -1 if number % 10 == 0 => number / 10,
+        -2 if number % 100 == 0 => number / 100,
+        -3 if number % 1000 == 0 => number / 1000,
         _ => return None,
     };
     Some(if sign == NEGATIVE {
@@ -63,47 +76,37 @@ pub(super) fn parse(field: &[u8], scale: u16) -> Option<i64> {
 }
 
 /// Appends an integer as a decimal of this scale.
+#[inline]
 pub(super) fn write(number: i64, scale: u16, fields: &mut Vec<u8>) {
-    let behind = scale.div_ceil(PLACES);
-    let padding = behind.wrapping_mul(PLACES).wrapping_sub(scale);
-    let padded =
-        u128::from(number.unsigned_abs()).wrapping_mul(10u128.wrapping_pow(u32::from(padding)));
-    let mut digits = [0u16; MAX_DIGITS];
-    // Most numbers fit in 64 bits, where division is much faster.
-    match u64::try_from(padded) {
-        Ok(mut rest) => {
-            for digit in digits.iter_mut().rev() {
-                *digit = (rest % 10_000) as u16;
-                rest /= 10_000;
-            }
-        }
-        Err(_) => {
-            let mut rest = padded;
-            for digit in digits.iter_mut().rev() {
-                *digit = (rest % 10_000) as u16;
-                rest /= 10_000;
-            }
-        }
+    // The last digit holds the remaining places of the scale, padded with zeros.
+    let whole = number.unsigned_abs();
+    let (mut rest, last) = match scale % PLACES {
+        1 => (whole / 10, (whole % 10).wrapping_mul(1000)),
+        2 => (whole / 100, (whole % 100).wrapping_mul(100)),
+        3 => (whole / 1000, (whole % 1000).wrapping_mul(10)),
+        _ => (whole / 10_000, whole % 10_000),
+    };
+    // The digits, 16 bits each, with the last one in the lowest bits.
+    let (mut digits, mut count) = (u128::from(last), 1u32);
+    while rest != 0 {
+        digits |= u128::from(rest % 10_000).wrapping_shl(count << 4);
+        rest /= 10_000;
+        count = count.wrapping_add(1);
     }
-    let zeros = digits.iter().take_while(|digit| **digit == 0).count();
-    let significant = digits.get(zeros..).unwrap_or_default();
-    let trailing = significant.iter().rev().take_while(|digit| **digit == 0);
-    let length = significant.len().wrapping_sub(trailing.count());
-    let significant = significant.get(..length).unwrap_or_default();
-    let weight = match significant.is_empty() {
-        true => 0,
-        false => MAX_DIGITS
-            .wrapping_sub(zeros)
-            .wrapping_sub(usize::from(behind))
-            .wrapping_sub(1) as u16,
+    let (weight, significant) = match digits {
+        0 => (0, 0),
+        _ => (
+            (count as u16).wrapping_sub(scale.div_ceil(PLACES).wrapping_add(1)),
+            count.wrapping_sub(digits.trailing_zeros() >> 4) as u16,
+        ),
     };
     let sign = if number < 0 { NEGATIVE } else { 0 };
-    for part in [significant.len() as u16, weight, sign, scale] {
-        fields.extend_from_slice(&part.to_be_bytes());
-    }
-    for digit in significant {
-        fields.extend_from_slice(&digit.to_be_bytes());
-    }
+    let head = [significant, weight, sign, scale].map(u16::to_be_bytes);
+    fields.extend_from_slice(head.as_flattened());
+    let end = fields.len().wrapping_add(usize::from(significant) << 1);
+    let digits = digits.wrapping_shl(u128::BITS.wrapping_sub(count << 4));
+    fields.extend_from_slice(&digits.to_be_bytes());
+    fields.truncate(end);
 }
 
 fn head_of(field: &[u8]) -> Option<([u16; 4], &[u8])> {

@@ -6,11 +6,13 @@ use std::fmt;
 use std::ops::Range;
 
 use super::assemble::assemble;
+use super::dictionary::Size;
 use super::index::min_rows_length;
 use super::recoded::{self, Recoding};
+use super::words::{self, WordBuffers};
 use super::{
     BLOCK_SIZE, FORM, MAX_SHUFFLED_WIDTH, NULL, STREAM_ZSTD, TupleBlock, TupleIndex, TupleRows,
-    head, words,
+    VERSION_LARGE_DICTIONARY, VERSION_RECODED, head,
 };
 use crate::indexed_file::checksum;
 use crate::wire::Decoder;
@@ -26,6 +28,7 @@ pub struct TupleDecoder {
     columns: Vec<Column>,
     stream: Vec<u8>,
     numbers: Vec<u64>,
+    words: WordBuffers,
 }
 
 impl fmt::Debug for TupleDecoder {
@@ -98,14 +101,7 @@ impl TupleIndex {
         decoder.columns.resize_with(count, Column::default);
         let mut at = 0;
         for number in 0..count {
-            decoder.column(
-                number,
-                stored,
-                &mut at,
-                rows,
-                &mut budget,
-                self.can_recode(),
-            )?;
+            decoder.column(number, stored, &mut at, rows, &mut budget, self.version())?;
         }
         if at != stored.len() || budget != 0 {
             return Err(FORM.damaged("a block's length does not match the index"));
@@ -126,13 +122,14 @@ impl TupleDecoder {
         at: &mut usize,
         rows: usize,
         budget: &mut usize,
-        can_recode: bool,
+        version: u16,
     ) -> Result<(), Fault> {
         let Self {
             zstd,
             columns,
             stream,
             numbers,
+            words,
         } = self;
         let Some(column) = columns.get_mut(number) else {
             return Ok(());
@@ -143,11 +140,14 @@ impl TupleDecoder {
         let code = source.byte()?;
         let size = (code & head::LENGTHS) >> head::LENGTHS_SHIFT;
         let nulls = code & head::NULLS;
-        let is_shuffled = code & head::SHUFFLED != 0;
         let recoding = Recoding::of(code);
+        let is_large = recoding == Some(Recoding::Dictionary(Size::Large));
+        let is_shuffled = code & head::SHUFFLED != 0 && !is_large;
+        let can_recode = version >= VERSION_RECODED;
         let is_by_words = code & head::WORDS != 0;
         if (is_by_words && (!can_recode || is_shuffled || recoding.is_some()))
             || (recoding.is_some() && (!can_recode || size != 0 || is_shuffled))
+            || (is_large && version < VERSION_LARGE_DICTIONARY)
             || nulls > head::ALL_NULL
             || (is_shuffled && size != 0)
             || (nulls == head::ALL_NULL && code != head::ALL_NULL)
@@ -219,7 +219,7 @@ impl TupleDecoder {
             _ => 0,
         };
         if is_by_words {
-            return words::read(&mut source, total, &mut column.unpacked);
+            return words::read(&mut source, total, words, &mut column.unpacked);
         }
         column.in_place = source.fill_or_point(total, &mut column.unpacked)?;
         Ok(())

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use super::{
     COUNT_LENGTH, FORM, LENGTH_LENGTH, MAX_BLOCK_LENGTH, MAX_BLOCK_ROWS, MAX_COLUMNS,
-    MAX_STORED_LENGTH, VERSION,
+    MAX_STORED_LENGTH,
 };
 use crate::indexed_file::{HEADER_LENGTH, TRAILER_LENGTH, Trailer};
 use crate::wire::Decoder;
@@ -106,9 +106,9 @@ impl TupleIndex {
         })
     }
 
-    /// Returns whether the file's version allows recoded columns.
-    pub(super) fn can_recode(&self) -> bool {
-        self.version >= VERSION
+    /// Returns the file's format version.
+    pub(super) fn version(&self) -> u16 {
+        self.version
     }
 
     /// Returns the number of columns.

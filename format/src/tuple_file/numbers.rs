@@ -14,6 +14,11 @@ const MAX_SIZE: u8 = 8;
 /// The bits that deltas must save per number. Deltas of random numbers are about as long as the
 /// numbers.
 const MIN_DELTA_GAIN_BITS: u64 = 2;
+/// In a long column, one number in this many decides for or against deltas. A prime avoids the
+/// periods of most data.
+const SAMPLE_DISTANCE: usize = 13;
+/// The length from which a column is sampled.
+const MIN_SAMPLED: usize = 4096;
 
 /// How the numbers of a column are packed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,44 +33,42 @@ pub(super) struct Packing {
 impl Packing {
     /// Packs numbers, in place.
     pub(super) fn pack(numbers: &mut [u64]) -> Self {
-        let base = numbers.iter().map(|number| *number as i64).min();
-        let base = base.unwrap_or(0) as u64;
-        let step = step_of(numbers, base);
-        for number in &mut *numbers {
-            let above = number.wrapping_sub(base);
-            *number = match step {
-                1 => above,
-                step => above.checked_div(step).unwrap_or(above),
+        let least = numbers.iter().map(|number| *number as i64).min();
+        let least = least.unwrap_or(0);
+        let step = step_of(numbers, least as u64);
+        let scaled = |number: u64| step.divide(number.wrapping_sub(least as u64));
+        let (mut direct, mut differences) = (0u64, 0u64);
+        let distance = match numbers.len() {
+            MIN_SAMPLED.. => SAMPLE_DISTANCE,
+            _ => 1,
+        };
+        for [before, number] in numbers.array_windows().step_by(distance) {
+            let (before, number) = (scaled(*before), scaled(*number));
+            let difference = bits(zigzag(number.wrapping_sub(before)));
+            direct = direct.wrapping_add(bits(number));
+            differences = differences.wrapping_add(difference.wrapping_add(MIN_DELTA_GAIN_BITS));
+        }
+        let is_delta = differences < direct;
+        let (mut all, mut before) = (0u64, 0u64);
+        for number in numbers {
+            let own = scaled(*number);
+            *number = match is_delta {
+                true => zigzag(own.wrapping_sub(before)),
+                false => own,
             };
+            (all, before) = (all | *number, own);
         }
-        let (mut direct, mut differences, mut before) = (0u64, 0u64, 0u64);
-        for number in &*numbers {
-            direct = direct.wrapping_add(bits(*number));
-            differences = differences.wrapping_add(bits(zigzag(number.wrapping_sub(before))));
-            before = *number;
-        }
-        let margin = MIN_DELTA_GAIN_BITS.wrapping_mul(numbers.len() as u64);
-        let is_delta = differences.saturating_add(margin) < direct;
-        if is_delta {
-            let mut before = 0u64;
-            for number in &mut *numbers {
-                let difference = number.wrapping_sub(before);
-                before = *number;
-                *number = zigzag(difference);
-            }
-        }
-        let all = numbers.iter().fold(0, |all, number| all | number);
         Self {
-            base,
-            step,
+            base: least as u64,
+            step: step.value,
             is_delta,
             size: bits(all).div_ceil(8) as u8,
         }
     }
 
-    /// Returns whether packing does more than drop constant bytes, which compression does too.
-    pub(super) fn is_gain(self) -> bool {
-        self.is_delta || self.step > 1
+    /// Returns whether packing is better than shuffling fields of `width` bytes.
+    pub(super) fn is_gain(self, width: u32) -> bool {
+        self.is_delta || self.step > 1 || u32::from(self.size) < width
     }
 
     /// Splits packed numbers into byte planes: all lowest bytes, then all second bytes, and so on.
@@ -122,20 +125,46 @@ impl Packing {
     }
 }
 
-/// Returns the greatest common divisor of all offsets from `base`.
-fn step_of(numbers: &[u64], base: u64) -> u64 {
-    let mut step = 0u64;
-    for number in numbers {
-        let above = number.wrapping_sub(base);
-        if step == 1 {
-            return 1;
-        }
-        // While `step` is 0, the first non-zero offset becomes the divisor.
-        if above.checked_rem(step).unwrap_or(above) != 0 {
-            step = common_divisor(above, step);
+/// A divisor that divides its multiples by one multiplication, which is several times faster than a
+/// division (Warren, Hacker's Delight, 10-16 and 10-17).
+#[derive(Debug, Clone, Copy)]
+struct Divisor {
+    value: u64,
+    /// The inverse of its odd part, modulo 2^64.
+    inverse: u64,
+    max_quotient: u64,
+}
+
+impl Divisor {
+    /// `value` must not be 0.
+    fn new(value: u64) -> Self {
+        let odd = value.wrapping_shr(value.trailing_zeros());
+        // An odd number is its own inverse in three bits. Each round doubles the correct bits.
+        let refine =
+            |inverse: u64, _| inverse.wrapping_mul(2u64.wrapping_sub(odd.wrapping_mul(inverse)));
+        Self {
+            value,
+            inverse: (0..5).fold(odd, refine),
+            max_quotient: u64::MAX.checked_div(value).unwrap_or(0),
         }
     }
-    step.max(1)
+
+    /// Returns the quotient of a multiple. For any other number, the result exceeds `max_quotient`.
+    fn divide(self, number: u64) -> u64 {
+        (number.wrapping_mul(self.inverse)).rotate_right(self.value.trailing_zeros())
+    }
+}
+
+/// Returns the greatest common divisor of all offsets from `base`.
+fn step_of(numbers: &[u64], base: u64) -> Divisor {
+    let mut offsets = numbers.iter().map(|number| number.wrapping_sub(base));
+    let mut step = Divisor::new(offsets.find(|offset| *offset != 0).unwrap_or(1));
+    while step.value > 1
+        && let Some(offset) = offsets.find(|offset| step.divide(*offset) > step.max_quotient)
+    {
+        step = Divisor::new(common_divisor(offset, step.value));
+    }
+    step
 }
 
 fn common_divisor(mut larger: u64, mut smaller: u64) -> u64 {
@@ -188,15 +217,20 @@ mod tests {
     fn clocks_and_counters_are_short() {
         let milliseconds: Vec<i64> = (0..1000).map(|n| n * 7_919_000 % 86_400_000_000).collect();
         let packing = there_and_back(&milliseconds);
-        assert!(packing.step >= 1000 && packing.is_gain(), "{packing:?}");
+        assert!(packing.step >= 1000 && packing.is_gain(8), "{packing:?}");
         let counter: Vec<i64> = (0..1000).map(|n| -500 + n).collect();
         let packing = there_and_back(&counter);
         assert_eq!((packing.size, packing.is_delta), (1, true));
         let same = there_and_back(&[i64::MIN; 9]);
-        assert_eq!((same.size, same.is_gain()), (0, false));
-        assert!(!there_and_back(&[]).is_gain());
+        assert_eq!((same.size, same.is_gain(8)), (0, true));
+        there_and_back(&[]);
         let ends = there_and_back(&[i64::MIN, i64::MAX, 0, -1, i64::MIN]);
         assert_eq!((ends.size, ends.step), (8, 1));
+        let scattered = there_and_back(&[0, 1 << 30, 1, 2, 1 << 29]);
+        assert!(
+            scattered.is_gain(8) && !scattered.is_gain(4),
+            "{scattered:?}"
+        );
     }
 
     #[test]
@@ -216,6 +250,14 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_divisor_knows_its_multiples(value: u64, number: u64, shift in 0_u32..64) {
+            let divisor = Divisor::new((value >> shift).max(1));
+            let rest = number % divisor.value;
+            prop_assert_eq!(divisor.divide(number - rest), number / divisor.value);
+            prop_assert_eq!(divisor.divide(number) > divisor.max_quotient, rest != 0);
+        }
+
         #[test]
         fn any_numbers_come_back(
             numbers in proptest::collection::vec(any::<i64>(), 0..200),

@@ -68,6 +68,7 @@ impl TupleFileReader<Bytes> {
         Ok(TupleFileSummary {
             length: ByteCount(file.len() as u64),
             digest: Digest::of(file),
+            needs_encryption: false,
             rows: reader.index.rows(),
             logical: reader.index.logical(),
         })

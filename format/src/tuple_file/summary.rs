@@ -7,8 +7,11 @@ use holdfast_types::{ByteCount, Digest, ObjectRef, RowCount};
 pub struct TupleFileSummary {
     /// Length of the file.
     pub length: ByteCount,
-    /// Digest of all its bytes.
+    /// Digest of all its bytes, unless it `needs_encryption`.
     pub digest: Digest,
+    /// Whether it was written [for encryption](super::TupleFileWriter::for_envelope). Its digest
+    /// then only identifies the content, and the file must not be stored as it is.
+    pub needs_encryption: bool,
     /// Rows in it.
     pub rows: RowCount,
     /// The length of the rows in COPY format, including field counts and lengths.

@@ -1,16 +1,18 @@
 //! Writing tuple files.
 
 use bytes::Bytes;
-use holdfast_types::{ByteCount, ErrorCode, Fault, Hasher, RowCount};
+use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hasher, RowCount};
 use std::fmt;
 
-use super::column::{ColumnBuilder, Scratch};
+use super::column::{ColumnPlan, ColumnWriter};
+use super::fields::FieldBuffer;
 use super::streams::Compressor;
 use super::{
     BLOCK_SIZE, COUNT_LENGTH, FORM, LENGTH_LENGTH, MAX_BLOCK_ROWS, MAX_COLUMNS, MAX_ROW_LENGTH,
-    NULL, TupleFileSummary, VERSION, VERSION_PLAIN,
+    NULL, TupleFileSummary, VERSION_LARGE_DICTIONARY, VERSION_PLAIN, VERSION_RECODED,
 };
-use crate::indexed_file::checksum;
+use crate::envelope::Envelope;
+use crate::indexed_file::{HEADER_LENGTH, checksum_of};
 use crate::wire::Encoder;
 
 /// Options for writing a tuple file.
@@ -42,15 +44,17 @@ impl Default for TupleFileOptions {
 /// it, so a block is at most 8 MiB plus one row. Finished output is buffered until it is taken.
 pub struct TupleFileWriter {
     options: TupleFileOptions,
-    compressor: Option<Compressor>,
     count: u16,
-    columns: Vec<ColumnBuilder>,
-    scratch: Scratch,
+    columns: Vec<FieldBuffer>,
+    plans: Vec<ColumnPlan>,
+    column_writer: ColumnWriter,
     block_rows: u32,
     block_length: usize,
     ready: Vec<u8>,
     hasher: Hasher,
-    header: Vec<u8>,
+    needs_encryption: bool,
+    /// The first block decides the version, so the header is not finished before it.
+    version: u16,
     /// Bytes produced so far, taken or not.
     written: u64,
     index: Encoder,
@@ -84,31 +88,37 @@ impl TupleFileWriter {
             )
             .hint(format!("the limit is {MAX_COLUMNS}")));
         }
-        let [low, high] = columns.to_le_bytes();
-        let header = FORM.header(version(options), [low, high, 0, 0]);
-        let mut writer = Self {
+        Ok(Self {
             options: TupleFileOptions {
                 level: options.level,
                 block_size: options.block_size.clamp(1, BLOCK_SIZE),
                 block_rows: options.block_rows.clamp(1, MAX_BLOCK_ROWS),
             },
-            compressor: options.level.map(Compressor::new).transpose()?,
             count: columns,
-            columns: (0..columns).map(|_| ColumnBuilder::default()).collect(),
-            scratch: Scratch::default(),
+            columns: (0..columns).map(|_| FieldBuffer::default()).collect(),
+            plans: (0..columns).map(|_| ColumnPlan::default()).collect(),
+            column_writer: ColumnWriter::new(options.level.map(Compressor::new).transpose()?),
             block_rows: 0,
             block_length: 0,
             ready: Vec::new(),
             hasher: Hasher::new(),
-            header: header.clone(),
+            needs_encryption: false,
+            version: options.level.map_or(VERSION_PLAIN, |_| VERSION_RECODED),
             written: 0,
             index: Encoder::default(),
             blocks: 0,
             rows: 0,
             logical: 0,
-        };
-        writer.emit(&header);
-        Ok(writer)
+        })
+    }
+
+    /// Prepares the file for an envelope. Encryption digests the stored bytes itself, and only
+    /// needs a digest that identifies the plaintext. The digests of the blocks serve for that,
+    /// which saves a pass over all bytes.
+    #[must_use]
+    pub fn for_envelope(mut self, envelope: &Envelope) -> Self {
+        self.needs_encryption |= envelope.is_sealed();
+        self
     }
 
     /// Adds the complete rows at the start of `rows`, and returns the bytes consumed. Push a
@@ -167,22 +177,32 @@ impl TupleFileWriter {
         if self.block_rows > 0 {
             self.close_block()?;
         }
+        let header = self.header();
+        if self.blocks == 0 {
+            self.emit(&header);
+        }
         let mut footer = Encoder::default();
         footer
             .u32(self.blocks)
             .raw(&self.index.0)
             .u64(self.rows)
             .u64(self.logical);
-        let trailer = FORM.trailer(version(self.options), &self.header, &footer.0, self.written)?;
+        let trailer = FORM.trailer(self.version, &header, &footer.0, self.written)?;
         self.emit(&footer.0);
         self.emit(&trailer);
         let summary = TupleFileSummary {
             length: ByteCount(self.written),
             digest: self.hasher.finish(),
+            needs_encryption: self.needs_encryption,
             rows: RowCount(self.rows),
             logical: ByteCount(self.logical),
         };
         Ok((self.take(), summary))
+    }
+
+    fn header(&self) -> Vec<u8> {
+        let [low, high] = self.count.to_le_bytes();
+        FORM.header(self.version, [low, high, 0, 0])
     }
 
     fn emit(&mut self, bytes: &[u8]) {
@@ -204,57 +224,70 @@ impl TupleFileWriter {
                 count as i16, self.count
             )));
         }
-        for at in 0..self.columns.len() {
-            let taken = self
-                .columns
-                .get_mut(at)
-                .and_then(|column| column.take(rest));
-            match taken {
-                Some(after) => rest = after,
-                None => {
-                    let before = self.columns.iter_mut().take(at);
-                    before.for_each(ColumnBuilder::untake);
-                    return check_cut_row(bytes, self.count).map(|()| None);
-                }
-            }
+        let number = self.block_rows as usize;
+        for (at, column) in self.columns.iter_mut().enumerate() {
+            let Some(after) = column.take(rest, number) else {
+                let before = self.columns.iter_mut().take(at);
+                before.for_each(FieldBuffer::untake);
+                return check_cut_row(bytes, self.count).map(|()| None);
+            };
+            rest = after;
         }
         let length = bytes.len().saturating_sub(rest.len());
         if length > MAX_ROW_LENGTH {
-            self.columns.iter_mut().for_each(ColumnBuilder::untake);
+            self.columns.iter_mut().for_each(FieldBuffer::untake);
             return Err(too_long());
         }
         Ok(Some(rest))
     }
 
     fn close_block(&mut self) -> Result<(), Fault> {
+        if self.blocks == 0 {
+            self.ready.resize(HEADER_LENGTH as usize, 0);
+        }
         let start = self.ready.len();
         let ordinary = self.options.block_size.saturating_mul(2);
-        for column in &mut self.columns {
-            column.write(&mut self.compressor, &mut self.scratch, &mut self.ready)?;
+        for (column, plan) in self.columns.iter_mut().zip(&mut self.plans) {
+            let rows = (&*column, self.block_rows as usize);
+            self.column_writer.write(rows, plan, &mut self.ready)?;
             column.clear(ordinary);
         }
+        if self.blocks == 0 {
+            self.fill_in_header();
+        }
         let stored = self.ready.get(start..).unwrap_or_default();
+        let digest = Digest::of(stored);
         // The lengths fit: a block holds less than `BLOCK_SIZE` bytes plus one row of bounded
         // length.
         self.index
             .u32(u32::try_from(stored.len()).unwrap_or(u32::MAX))
             .u32(u32::try_from(self.block_length).unwrap_or(u32::MAX))
             .u32(self.block_rows)
-            .raw(&checksum(stored));
-        self.hasher.update(stored);
+            .raw(&checksum_of(digest));
+        self.hasher.update(match self.needs_encryption {
+            true => &digest.0,
+            false => stored,
+        });
         self.written = self.written.saturating_add(stored.len() as u64);
         self.blocks = self.blocks.saturating_add(1);
         self.block_rows = 0;
         self.block_length = 0;
         Ok(())
     }
-}
 
-/// Returns the oldest file version that supports the options.
-fn version(options: TupleFileOptions) -> u16 {
-    match options.level {
-        Some(_) => VERSION,
-        None => VERSION_PLAIN,
+    /// Writes the header before the first block, with the oldest version that the block allows.
+    fn fill_in_header(&mut self) {
+        match self.plans.iter().any(ColumnPlan::has_large_dictionary) {
+            true => self.version = VERSION_LARGE_DICTIONARY,
+            false => (self.plans.iter_mut()).for_each(ColumnPlan::forbid_large_dictionary),
+        }
+        let header = self.header();
+        self.hasher.update(&header);
+        self.written = HEADER_LENGTH;
+        self.ready
+            .iter_mut()
+            .zip(header)
+            .for_each(|it| *it.0 = it.1);
     }
 }
 

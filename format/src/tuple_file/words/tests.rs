@@ -1,25 +1,39 @@
+use super::split::Splitter;
 use super::*;
+use crate::tuple_file::decoder::BlockInput;
+use crate::tuple_file::streams::{Compressor, SearchChoices};
 use proptest::prelude::*;
 
-fn words_of(text: &str) -> Vec<String> {
-    let mut words = Words::default();
-    let lengths = [text.len() as u32];
-    words.split(&Trial {
-        data: text.as_bytes(),
-        lengths: &lengths,
+/// Calls `with` on a column of these fields.
+fn as_text<T>(fields: &[Vec<u8>], with: impl FnOnce(Fields<'_>) -> T) -> T {
+    let lengths: Vec<u32> = fields.iter().map(|field| field.len() as u32).collect();
+    with(Fields::of(&fields.concat(), &lengths))
+}
+
+fn split(fields: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    let mut found = Vec::new();
+    as_text(fields, |text| {
+        Splitter::new(text).split(0..text.data.len(), |words| found.extend_from_slice(words));
     });
-    let mut spelt = Pieces::default();
-    for number in &words.numbers {
-        let place = words.places[usize::from(*number)];
-        spelt.push(words.table[place as usize].key);
-    }
-    let (mut rest, mut list) = (spelt.bytes.as_slice(), Vec::new());
-    for length in spelt.lengths {
-        let (word, after) = rest.split_at(usize::from(length));
-        list.push(String::from_utf8(word.to_vec()).expect("text"));
-        rest = after;
-    }
-    list
+    let bytes = |word: WordKey| word.to_le_bytes()[..length_of(word)].to_vec();
+    found.into_iter().map(bytes).collect()
+}
+
+/// Splits one byte at a time, as the module's documentation says.
+fn split_plainly(fields: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    let is_inside = |before: &u8, byte: &u8| *byte < b'0' || *before >= b'0';
+    let words = fields.iter().flat_map(|field| field.chunk_by(is_inside));
+    let words = words.flat_map(|word| word.chunks(LENGTH));
+    let words = words.flat_map(|word| match word.get(LENGTH - 1) {
+        Some(MARK..) => word.chunks(LENGTH - 1),
+        _ => word.chunks(LENGTH),
+    });
+    words.map(<[u8]>::to_vec).collect()
+}
+
+fn words_of(text: &str) -> Vec<String> {
+    let words = split(&[text.into()]).into_iter().map(String::from_utf8);
+    words.collect::<Result<_, _>>().expect("text")
 }
 
 #[test]
@@ -36,23 +50,39 @@ fn words_end_with_what_is_between_them() {
     ] {
         assert_eq!(words_of(text), words, "{text}");
     }
-    // Test words at every alignment across a chunk boundary.
-    let list = ["one ", "seven ", "eleven, ", "I ", "it. "];
-    for skipped in 0..70 {
-        let words: Vec<&str> = (0..60).map(|at| list[(at * 7 + skipped) % 5]).collect();
-        let text = format!("{}{}", "a ".repeat(skipped), words.concat());
-        let found = words_of(&text);
-        assert_eq!(found[skipped..], words, "{skipped}");
-        assert_eq!(found[..skipped].concat(), "a ".repeat(skipped));
+}
+
+#[test]
+fn words_cross_every_bitmap_and_tile_alike() {
+    let long = [&[b'x'; 150][..], b" one, two", &[b'.'; 70], &[0xff; 20]].concat();
+    for skipped in (0..140).chain(1700..2100) {
+        for filler in [b"a ".repeat(1100), vec![b'a'; 2200]] {
+            let field = [&filler[..skipped], &long].concat();
+            for fields in [vec![field.clone()], vec![field, Vec::new(), long.clone()]] {
+                assert_eq!(split(&fields), split_plainly(&fields), "{skipped}");
+            }
+        }
     }
 }
 
 #[test]
 fn no_word_is_taken_for_another() {
-    let end = |data: &[u8]| word(data, 0, data.len());
-    assert_eq!(end(b"a\0\0\0\0\0\0\x01").1, 7);
-    assert_ne!(end(b"a\0").0, end(b"a").0);
-    assert_ne!(end(b"\0").0, end(b"\0\0").0);
+    let similar: [&[u8]; 8] = [
+        b"a",
+        b"a\0",
+        b"\0",
+        b"\0\0",
+        b"\0\0\0\0\0\0\0\0",
+        b"a\0\0\0\0\0\0\x01",
+        b"aaaaaaa\xf8",
+        b"aaaaaaa\xff",
+    ];
+    // Each of them is once the only word that is not listed.
+    for rare in similar {
+        let frequent = similar.into_iter().filter(|word| *word != rare);
+        let fields = frequent.cycle().take(70).chain([rare]);
+        assert_round_trip(&fields.map(<[u8]>::to_vec).collect::<Vec<_>>());
+    }
 }
 
 fn text() -> impl Strategy<Value = Vec<Vec<u8>>> {
@@ -69,96 +99,82 @@ fn text() -> impl Strategy<Value = Vec<Vec<u8>>> {
     proptest::collection::vec(field, 0..60)
 }
 
-/// The writer state of one column.
-#[derive(Default)]
-struct Column(Words, WordList);
-
-fn written(fields: &[Vec<u8>], Column(words, list): &mut Column) -> (Vec<u8>, Vec<u8>) {
-    let data = fields.concat();
-    let lengths: Vec<u32> = fields.iter().map(|field| field.len() as u32).collect();
-    let trial = Trial {
-        data: &data,
-        lengths: &lengths,
-    };
-    let mut compressor = Compressor::new(1).expect("a level");
-    let mut stored = Vec::new();
-    words
-        .write(&trial, list, &mut compressor, &mut stored)
-        .expect("written");
-    (data, stored)
+fn with_output<T>(stored: &mut Vec<u8>, with: impl FnOnce(&mut ColumnOutput<'_>) -> T) -> T {
+    with(&mut ColumnOutput {
+        compressor: Some(&mut Compressor::new(1).expect("a level")),
+        choices: &mut SearchChoices::default(),
+        stored,
+    })
 }
 
-fn read_back(stored: &[u8], total: usize) -> Result<Vec<u8>, Fault> {
+fn written(fields: &[Vec<u8>], words: &mut Words) -> Vec<u8> {
+    let mut stored = Vec::new();
+    let write = |text: Fields<'_>| with_output(&mut stored, |output| words.write(text, output));
+    as_text(fields, write).expect("written");
+    stored
+}
+
+/// Returns the text, and the number of bytes that were read.
+fn read_back(stored: &[u8], total: usize) -> Result<(Vec<u8>, usize), Fault> {
     let (mut zstd, mut at, mut text) = (None, 0, Vec::new());
     let mut source = BlockInput::new(&mut zstd, stored, &mut at);
-    read(&mut source, total, &mut text)?;
-    assert_eq!(at, stored.len());
-    Ok(text)
+    read(&mut source, total, &mut WordBuffers::default(), &mut text)?;
+    Ok((text, at))
+}
+
+fn assert_round_trip(fields: &[Vec<u8>]) {
+    let (data, stored) = (fields.concat(), written(fields, &mut Words::default()));
+    assert!(read_back(&stored, data.len()) == Ok((data, stored.len())));
 }
 
 proptest! {
     #[test]
+    fn words_are_found_as_if_byte_by_byte(fields in text()) {
+        prop_assert_eq!(split(&fields), split_plainly(&fields));
+    }
+
+    #[test]
     fn texts_come_back(fields in text(), more in text()) {
-        let mut column = Column::default();
+        // The second text meets the tables of the first.
+        let mut words = Words::default();
         for fields in [fields, more] {
-            let (data, stored) = written(&fields, &mut column);
-            prop_assert_eq!(read_back(&stored, data.len()), Ok(data.clone()));
+            let (data, stored) = (fields.concat(), written(&fields, &mut words));
             prop_assert!(read_back(&stored, data.len() + 1).is_err());
+            prop_assert_eq!(read_back(&stored, data.len()), Ok((data, stored.len())));
         }
     }
 
     #[test]
     fn damage_is_survived(fields in text(), at: proptest::sample::Index, byte: u8) {
-        let (data, mut stored) = written(&fields, &mut Column::default());
+        let (total, mut stored) = (fields.concat().len(), written(&fields, &mut Words::default()));
         let at = at.index(stored.len());
         stored[at] = byte;
-        // Decoding must not panic or allocate more than the text's length. The block's checksum
-        // detects the damage.
-        let (mut zstd, mut from, mut text) = (None, 0, Vec::new());
-        let mut source = BlockInput::new(&mut zstd, &stored, &mut from);
-        let _ = read(&mut source, data.len(), &mut text);
+        // The block's checksum detects the damage. Decoding must only stay within its bounds.
+        if let Ok((text, _)) = read_back(&stored, total) {
+            prop_assert_eq!(text.len(), total);
+        }
     }
 }
 
 #[test]
-fn words_beyond_the_list_and_the_table_come_back() {
-    let many: Vec<Vec<u8>> = (0..100_000u32)
-        .map(|number| format!("{} and {number} ", number % 20_000).into_bytes())
-        .collect();
-    let (data, stored) = written(&many, &mut Column::default());
-    assert_eq!(read_back(&stored, data.len()), Ok(data));
+fn words_beyond_the_list_and_the_sample_come_back() {
+    let many = (0..100_000u32).map(|number| format!("{} and {number} ", number % 2000));
+    assert_round_trip(&many.map(String::into_bytes).collect::<Vec<_>>());
+    // More words occur twice than a list can hold.
+    let twice = (0..18_000u32).map(|number| format!("{:x} ", number / 2));
+    assert_round_trip(&twice.map(String::into_bytes).collect::<Vec<_>>());
 }
 
 #[test]
-fn a_list_does_for_the_next_text_while_that_has_its_words() {
-    let text = |words: &[&str], rows: usize| -> Vec<Vec<u8>> {
-        let row = |row: usize| (0..9).map(move |at| words[(row * 7 + at) % words.len()]);
-        (0..rows)
-            .map(|at| row(at).collect::<String>().into_bytes())
-            .collect()
-    };
-    let old = ["water ", "people ", "first ", "number "];
-    let new = ["air ", "nobody ", "last ", "letter "];
-    let mut column = Column::default();
-    for (words, rows, listed, is_worth_trying) in [
-        (&old, 400, "water", true),
-        (&old, 300, "water", true),
-        // The reused list covers more than this text.
-        (&new, 2, "air", true),
-        // Different words get their own list, and reuse is not tried again.
-        (&old, 300, "water", false),
-        (&new, 300, "air", false),
-    ] {
-        let (data, stored) = written(&text(words, rows), &mut column);
-        assert_eq!(read_back(&stored, data.len()), Ok(data), "{rows} {listed}");
-        let entries = String::from_utf8(column.1.entries.bytes.clone()).expect("text");
-        assert!(entries.contains(listed), "{entries}");
-        assert_eq!(
-            column.1.is_worth_trying(usize::MAX),
-            is_worth_trying,
-            "{rows} {listed}"
-        );
-    }
+fn a_sample_covers_the_whole_of_a_long_field() {
+    let field = ["water ", "people ", "first "].map(|word| word.repeat(100_000));
+    let mut words = Words::default();
+    written(&[field.concat().into_bytes()], &mut words);
+    let listed = String::from_utf8(words.entries.bytes).expect("text");
+    assert!(
+        field.iter().all(|part| listed.contains(&part[..5])),
+        "{listed}"
+    );
 }
 
 #[test]
@@ -177,14 +193,12 @@ fn few_words_are_shorter_by_their_words_and_noise_is_not() {
         .map(|_| list[(next() >> 40) as usize % 8])
         .collect();
     let noise: String = (0..20_000).map(|_| format!("{:x}", next())).collect();
-    let mut compressor = Compressor::new(1).expect("a level");
     for (text, expected) in [(text, true), (noise, false)] {
-        let lengths = [text.len() as u32];
-        let trial = Trial {
-            data: text.as_bytes(),
-            lengths: &lengths,
-        };
-        let chosen = Words::default().are_shorter(&trial, StreamKind::Long, &mut compressor);
+        let chosen = as_text(&[text.into_bytes()], |text| {
+            with_output(&mut Vec::new(), |output| {
+                Words::default().are_shorter(text, output)
+            })
+        });
         assert_eq!(chosen, Ok(expected));
     }
 }

@@ -176,6 +176,7 @@ impl ObjectWriter {
             return Err(misused("began an object before ending the previous one"));
         }
         let writer = TupleFileWriter::new(columns, TupleFileOptions::default())?;
+        let writer = writer.for_envelope(self.objects.store.envelope());
         self.open = Some(PendingObject {
             draft: ObjectDraft::new(&self.objects.env, writer),
             counted: OpenGuard::new(&self.objects),
