@@ -55,7 +55,7 @@ const PUT: u8 = 1;
 const PUT_FROM: u8 = 2;
 
 /// The memory overhead of an entry, in bytes: tree nodes and buffer handles.
-const OVERHEAD: usize = 160;
+const OVERHEAD: usize = 176;
 
 /// Estimates an entry's memory use in bytes.
 pub(super) fn memory(version: &Version, op: &Op) -> usize {

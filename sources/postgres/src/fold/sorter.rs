@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_env::Disk;
 use holdfast_types::Fault;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
 
 use super::KeepVersions;
@@ -29,7 +29,9 @@ pub struct Sorter {
     disk: Arc<dyn Disk>,
     directory: String,
     limit: usize,
-    pending: BTreeMap<Version, Op>,
+    /// The versions in memory, each with its position. If only the last version is kept, all keys
+    /// have the same position, so that one search finds a row.
+    pending: BTreeMap<Version, (ChangePosition, Op)>,
     pending_bytes: usize,
     /// Runs by level, oldest first.
     levels: Vec<Vec<Arc<SortedRun>>>,
@@ -56,25 +58,22 @@ impl Sorter {
     ///
     /// # Errors
     /// The disk is full or fails.
-    pub fn push(&mut self, version: Version, op: Op) -> Result<(), Fault> {
+    pub fn push(&mut self, mut version: Version, op: Op) -> Result<(), Fault> {
+        let (position, bytes) = (version.position, memory(&version, &op));
         if self.keep == KeepVersions::Last {
-            let first = Version {
-                position: ChangePosition::start_of(Lsn::ZERO),
-                ..version.clone()
-            };
-            let earlier = self.pending.range(first..).next();
-            if let Some((earlier, _)) = earlier.filter(|(it, _)| it.is_same_row(&version)) {
-                if earlier.position > version.position {
-                    return Ok(());
-                }
-                let earlier = earlier.clone();
-                self.remove(&earlier);
+            version.position = ChangePosition::start_of(Lsn::ZERO);
+        }
+        match self.pending.entry(version) {
+            btree_map::Entry::Occupied(known) if known.get().0 > position => return Ok(()),
+            btree_map::Entry::Occupied(mut known) => {
+                let (_, old) = known.insert((position, op));
+                self.pending_bytes -= memory(known.key(), &old);
+            }
+            btree_map::Entry::Vacant(place) => {
+                place.insert((position, op));
             }
         }
-        self.pending_bytes += memory(&version, &op);
-        if let Some(old) = self.pending.insert(version.clone(), op) {
-            self.pending_bytes -= memory(&version, &old);
-        }
+        self.pending_bytes += bytes;
         if self.pending_bytes > self.limit {
             self.spill()?;
         }
@@ -91,19 +90,14 @@ impl Sorter {
         let gone: Vec<_> = self
             .pending
             .range(first..)
-            .map(|(version, _)| version)
-            .take_while(|version| version.relation == relation)
-            .filter(|version| version.position < position)
-            .cloned()
+            .take_while(|(version, _)| version.relation == relation)
+            .filter(|(_, (own, _))| *own < position)
+            .map(|(version, _)| version.clone())
             .collect();
         for version in gone {
-            self.remove(&version);
-        }
-    }
-
-    fn remove(&mut self, version: &Version) {
-        if let Some(op) = self.pending.remove(version) {
-            self.pending_bytes -= memory(version, &op);
+            if let Some((_, op)) = self.pending.remove(&version) {
+                self.pending_bytes -= memory(&version, &op);
+            }
         }
     }
 
@@ -149,8 +143,14 @@ impl Sorter {
             return Ok(());
         }
         let mut writer = self.writer()?;
-        for (version, op) in std::mem::take(&mut self.pending) {
-            writer.push(&version, &op)?;
+        for (version, (position, op)) in std::mem::take(&mut self.pending) {
+            writer.push(
+                &Version {
+                    position,
+                    ..version
+                },
+                &op,
+            )?;
         }
         self.pending_bytes = 0;
         let run = writer.finish()?;
