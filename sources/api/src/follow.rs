@@ -44,7 +44,8 @@ pub struct LogRound {
     pub until: Timestamp,
     /// Whether the member has more log, so that the next round should start at once.
     pub is_behind: bool,
-    /// Whether nothing changed in the database. The round then only moves the position and time.
+    /// Whether nothing changed in the database, and no backup waits for the log. The round then
+    /// only moves the position and time, and need not be stored.
     pub is_quiet: bool,
     /// The database's definitions as of a moment after `end`. They are stored only if they differ
     /// from the previous round's.

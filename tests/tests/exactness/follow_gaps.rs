@@ -1,7 +1,7 @@
 //! What the collected log does not cover is refused by name, and a new layer closes the gap.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_testing::{Options, Server};
+use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_tests::{Process, eventually, run};
 use holdfast_types::{Millis, Timestamp};
 
@@ -198,7 +198,7 @@ async fn a_position_after_an_invisible_commit_of_ddl_is_refused() {
     let names = || server.psql("postgres", "SHOW synchronous_standby_names");
     eventually("a reload", || async { (names() == "absent").then_some(()) }).await;
     server.psql("postgres", "CHECKPOINT");
-    let writer = holdfast_postgres_testing::connect(server, &scene.database).await;
+    let writer = connect(server, &scene.database).await;
     let sql = "SET synchronous_commit = on; ALTER TABLE victims ADD COLUMN extra int";
     let altering = tokio::spawn(async move { writer.batch_execute(sql).await });
     let waiters = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -230,7 +230,7 @@ async fn a_position_after_an_invisible_commit_of_ddl_is_refused() {
 async fn a_position_is_restorable_once_its_open_transactions_have_ended() {
     let mut scene = Scene::new("").await;
     let server = scene.server;
-    let writer = holdfast_postgres_testing::connect(server, &scene.database).await;
+    let writer = connect(server, &scene.database).await;
     let begin = "BEGIN; INSERT INTO victims VALUES (1)";
     writer.batch_execute(begin).await.expect("a transaction");
     scene.run("INSERT INTO victims VALUES (2)").await;
@@ -268,7 +268,7 @@ async fn a_sequence_is_never_behind_the_restore_point() {
 async fn new_tables_are_never_silently_missing() {
     let mut scene = Scene::new("").await;
     // An open writer keeps the automatic incremental from ending before the time is read.
-    let writer = holdfast_postgres_testing::connect(scene.server, "postgres").await;
+    let writer = connect(scene.server, "postgres").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     writer.batch_execute(begin).await.expect("a transaction");
     let sql = "CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM (10) TO (20);
@@ -348,6 +348,34 @@ async fn an_incremental_joins_the_collected_log_and_the_slot() {
     let copy = scene.restore(time, &[]).await.expect("a restore");
     let expected = scene.server.psql(&scene.database, ORDERS);
     assert_eq!(scene.server.psql(&copy, ORDERS), expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quiet_database_gets_a_segment_in_every_round_while_an_incremental_waits() {
+    let options = Options::default().set("log_statement", "all");
+    let server: &'static Server = Box::leak(Box::new(Server::start(options)));
+    let database = server.create_database("shop");
+    server.psql(&database, SCHEMA);
+    let followed = FollowedWorld::start(server, &database, Millis(10_000)).await;
+    followed.append().await;
+    assert!(server.log().contains("pg_try_advisory_lock_shared"));
+
+    // Hold the incremental's lock for longer. Without it, segments are at least five seconds apart.
+    let waiting = connect(server, &database).await;
+    let lock = "SELECT pg_advisory_lock_shared(x'686f6c64'::int, x'66617374'::int)";
+    waiting.batch_execute(lock).await.expect("a lock");
+    let since = followed.reach(clock(server)).await.restorable_until;
+    let since: Timestamp = since.parse().expect("a time");
+    eventually("three close segments", || async {
+        let segments = segments_in(&followed.world.cluster.collection()).into_iter();
+        let times = segments.map(|(segment, _)| segment.until);
+        let times: Vec<Timestamp> = times.filter(|until| *until >= since).collect();
+        let mut spans = times
+            .array_windows()
+            .map(|[first, _, last]| last.since(*first));
+        spans.find(|span| *span < Millis(7000))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

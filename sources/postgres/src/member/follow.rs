@@ -4,6 +4,7 @@
 //! Definitions are not in the change log. If the description equals a layer's, nothing was altered
 //! between that layer and the round's end, so the log is all that happened.
 
+pub(super) mod awaited;
 pub(super) mod description;
 mod feed;
 pub(super) mod gaps;
@@ -144,6 +145,9 @@ impl LogFollower for Follower {
             None => GapReport::of(&self.base, self.observer.description(), &self.request)?,
         };
         let is_behind = end < server_end;
+        let is_quiet = read.transactions == 0
+            && observation.is_unchanged
+            && !awaited::is_awaited(session).await?;
         let round = LogRound {
             end: end.0,
             until: match is_behind {
@@ -152,7 +156,7 @@ impl LogFollower for Follower {
                 false => now,
             },
             is_behind,
-            is_quiet: read.transactions == 0 && observation.is_unchanged,
+            is_quiet,
             description: observation.description,
             details: observation.details,
             gaps: gaps.objects.clone(),

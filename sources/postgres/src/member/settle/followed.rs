@@ -1,8 +1,8 @@
 //! Reads the changes of a window for a chain whose log is collected.
 //!
 //! The slot has released the changes that are in the collection, so they are read from there. A
-//! running follower soon stores the rest. Without one, the rest is read from the slot. A follower
-//! may start at any moment and advance the slot, so each such read is checked afterwards.
+//! running follower is asked to store the rest. Without one, the rest is read from the slot. A
+//! follower may start at any moment and advance the slot, so each such read is checked afterwards.
 
 use holdfast_source::{LayerWriter, LogReader};
 use holdfast_types::{ErrorCode, Fault, Timestamp};
@@ -15,6 +15,7 @@ use crate::changes::{CHUNK, ChangeStream, SlotMessages, WindowRequest, wait_unti
 use crate::hold;
 use crate::layout::{Layout, Lsn, Oid};
 use crate::member::catalog::relation_id;
+use crate::member::follow::awaited::ask_for_segments;
 use crate::member::plan::LogPlan;
 
 /// The interval between checks for new segments.
@@ -44,6 +45,9 @@ impl SettleContext<'_> {
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         let (env, database) = (&self.member.env, relation_id(self.plan.database, Oid(0)));
+        if reach == Reach::Complete {
+            ask_for_segments(&self.session).await;
+        }
         wait_until_flushed(&self.session, upto).await?;
         let bytes = upto.since(gathered.upto());
         self.backup.steps.begin("reading the log", 0, bytes);
