@@ -59,35 +59,43 @@ struct Bench<'a> {
 }
 
 pub(super) async fn run(context: &Context, plan: PostgresOptions) -> Result<Exit, Fault> {
-    let directory = scratch(plan.directory.clone())?;
     let server = read_server(context, &plan.server, plan.password.as_ref()).await?;
-    let server = Server::new(server);
-    let main = server.scratch("main");
-    let postmaster = server.postmaster().await?;
+    let measuring = async |bench: &Bench<'_>| measure(context, bench, &plan).await;
+    let rows = (plan.rounds, data::tables(plan.size_mib * MIB));
+    let directory = plan.directory.clone();
+    let view = with_bench(context, Server::new(server), directory, rows, measuring).await?;
+    context.output.result(&view, || view.text());
+    Ok(Exit::Ok)
+}
+
+/// Runs measurements until they end or are interrupted, and then removes their databases and files.
+async fn with_bench<T>(
+    context: &Context,
+    server: Server,
+    directory: Option<String>,
+    (rounds, tables): (u32, Vec<BenchTable>),
+    measuring: impl AsyncFnOnce(&Bench<'_>) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    let directory = scratch(directory)?;
     let bench = Bench {
-        server,
         meter: Meter {
             env: context.env.clone(),
-            postmaster,
+            postmaster: server.postmaster().await?,
         },
+        main: server.scratch("main"),
+        server,
         directory: directory.path(),
-        rounds: plan.rounds,
-        main,
-        tables: data::tables(plan.size_mib * MIB),
+        rounds,
+        tables,
     };
     let measured = tokio::select! {
         biased;
         () = interrupted() => Err(Fault::new(ErrorCode::Cancelled, "the bench was interrupted")),
-        measured = measure(context, &bench, &plan) => measured,
+        measured = Box::pin(measuring(&bench)) => measured,
     };
     let cleaned = bench.server.clean().await;
-    directory
-        .close()
-        .map_err(|error| broken("remove the data", &error))?;
-    let view = measured?;
-    cleaned?;
-    context.output.result(&view, || view.text());
-    Ok(Exit::Ok)
+    (directory.close()).map_err(|error| broken("remove the data", &error))?;
+    measured.and_then(|measured| cleaned.map(|()| measured))
 }
 
 async fn measure(

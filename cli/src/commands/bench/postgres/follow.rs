@@ -1,21 +1,20 @@
 //! `holdfast bench follow`: runs the same `pgbench` load without protection, with `pg_receivewal`,
 //! with a plain chain and with a followed one.
 
-use holdfast_types::{ByteCount, ErrorCode, Fault, Millis, SegmentId, Timestamp};
+use holdfast_types::{ByteCount, Fault, Millis, SegmentId, Timestamp};
 use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::export::{backup, backup_program};
-use super::program::{Meter, Program};
+use super::program::Program;
 use super::server::Server;
-use super::{Bench, broken, processor, scratch, size_of};
+use super::{Bench, broken, processor, size_of, with_bench};
 use crate::args::FollowBenchArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::one_shot::read_server;
 use crate::output::Table;
-use crate::roles::interrupted;
 
 /// The interval between checks of the slot and of the collection.
 const POLL: Duration = Duration::from_secs(1);
@@ -69,40 +68,19 @@ pub(in crate::commands::bench) async fn run(
     context: &Context,
     arguments: FollowBenchArgs,
 ) -> Result<Exit, Fault> {
-    let directory = scratch(arguments.directory.clone())?;
     let server = read_server(context, &arguments.server, arguments.password.as_ref()).await?;
-    let server = Server::new(server);
-    let postmaster = server.postmaster().await?;
-    let bench = Bench {
-        server,
-        meter: Meter {
-            env: context.env.clone(),
-            postmaster,
-        },
-        directory: directory.path(),
-        rounds: 1,
-        main: String::new(),
-        tables: Vec::new(),
-    };
-    let measuring = async {
+    let measuring = async |bench: &Bench<'_>| {
         use Protection::{Chain, Follow, Nothing, ReceiveWal};
         let mut all = Vec::new();
         for protection in [Nothing, ReceiveWal, Chain, Follow] {
             let note = format!("{} s of load: {}", arguments.seconds, protection.name());
             context.output.note(note);
-            all.push(Box::pin(measure(&bench, &arguments, protection)).await?);
+            all.push(Box::pin(measure(bench, &arguments, protection)).await?);
         }
         Ok::<_, Fault>(all)
     };
-    let measured = tokio::select! {
-        biased;
-        () = interrupted() => Err(Fault::new(ErrorCode::Cancelled, "the bench was interrupted")),
-        measured = measuring => measured,
-    };
-    let cleaned = bench.server.clean().await;
-    (directory.close()).map_err(|error| broken("remove the data", &error))?;
-    let figures = measured?;
-    cleaned?;
+    let (server, directory) = (Server::new(server), arguments.directory.clone());
+    let figures = with_bench(context, server, directory, (1, Vec::new()), measuring).await?;
     context.output.result(&figures, || text(&figures));
     Ok(Exit::Ok)
 }

@@ -3,6 +3,7 @@
 use futures::future::try_join_all;
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault};
+use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::path::Path;
 use std::pin::pin;
@@ -113,8 +114,14 @@ impl Program {
             }
             done = work => done,
         };
-        let killed = running.child.kill().await;
-        killed.map_err(|error| broken(&format!("stop {}", running.name), &error))?;
+        // A killed backup would leave its lease, and the next command would wait for it to expire.
+        let pid = (running.child.id()).and_then(|id| Pid::from_raw(id.try_into().ok()?));
+        let stopping = async {
+            pid.map_or(Ok(()), |pid| kill_process(pid, Signal::INT))?;
+            running.child.wait().await
+        };
+        let stopped = stopping.await;
+        stopped.map_err(|error| broken(&format!("stop {}", running.name), &error))?;
         done
     }
 

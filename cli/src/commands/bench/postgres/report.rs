@@ -123,20 +123,20 @@ fn of_exports(exports: &[Series]) -> Vec<Ratio> {
     let wall = |other: &Series| ours.against(other, Sample::wall);
     let stored = |other: &Series| ours.against(other, Sample::stored);
     let mut ratios = vec![
-        ratio("backup against COPY, wall", Some(1.4), wall(copy)),
+        ratio("backup against COPY, wall", Some(1.2), wall(copy)),
         ratio(
             "backup against COPY, server CPU",
             Some(1.05),
             ours.against(copy, Sample::server),
         ),
         ratio("backup against pg_dump -Z0, wall", None, wall(raw)),
-        ratio("backup against pg_dump -Z1, wall", Some(0.65), wall(dump)),
+        ratio("backup against pg_dump -Z1, wall", Some(0.4), wall(dump)),
         ratio("stored against pg_dump -Z1", Some(0.6), stored(dump)),
     ];
     if let Some(peer) = rest.first() {
         ratios.push(ratio(
             "backup against pgBackRest, wall",
-            Some(1.0),
+            Some(0.6),
             wall(peer),
         ));
         ratios.push(ratio("stored against pgBackRest", Some(0.5), stored(peer)));
@@ -149,7 +149,7 @@ fn of_imports(whole: &[Series], rows: &[Series]) -> Vec<Ratio> {
     if let [ours, theirs] = whole {
         ratios.push(ratio(
             "restore against pg_restore, wall",
-            Some(0.8),
+            Some(0.7),
             ours.against(theirs, Sample::wall),
         ));
         ratios.push(ratio(
@@ -161,7 +161,7 @@ fn of_imports(whole: &[Series], rows: &[Series]) -> Vec<Ratio> {
     if let [ours, raw] = rows {
         ratios.push(ratio(
             "restore of rows against COPY FROM, wall",
-            Some(1.1),
+            Some(1.03),
             ours.against(raw, Sample::wall),
         ));
         ratios.push(ratio(
@@ -364,7 +364,7 @@ mod tests {
             data_bytes: 1 << 20,
             exports: vec![
                 series("a", 1.0),
-                series("b", 1.3),
+                series("b", 1.1),
                 series("c", 1.0),
                 series("d", 3.0),
             ],
@@ -384,7 +384,7 @@ mod tests {
                 .find(|line| line.starts_with(what))
                 .expect(what)
         };
-        assert!(line("backup against COPY, wall").contains("1.30  met: at most 1.4"));
+        assert!(line("backup against COPY, wall").contains("1.10  met: at most 1.2"));
         assert!(line("stored against pg_dump -Z1").contains("1.00  NOT met: at most 0.6"));
         assert!(line("backup against COPY, server CPU").ends_with("n/a"));
         assert!(line("pgBackRest").contains("not installed"));
