@@ -32,7 +32,7 @@ impl WordCounter {
     /// Lists the frequent words, most frequent first.
     pub(super) fn frequent_words(&mut self, text: Fields<'_>, list: &mut Vec<WordKey>) {
         let length = text.data.len();
-        // Use one slot per four bytes, about twice the likely number of distinct words.
+        // One slot per two to four bytes is at least twice the likely number of distinct words.
         let bits = (length / 2).max(1).ilog2();
         let bits = bits.clamp(MIN_TABLE_BITS, MAX_TABLE_BITS);
         self.table.clear();
