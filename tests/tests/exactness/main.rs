@@ -7,8 +7,10 @@
 mod cluster;
 mod ddl;
 mod follow;
+mod follow_drops;
 mod follow_gaps;
 mod follow_limits;
+mod follow_scene;
 mod follow_slots;
 mod trouble;
 mod truth;

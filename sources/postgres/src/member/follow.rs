@@ -25,7 +25,7 @@ use crate::exact::log_end;
 use crate::hold;
 use crate::layout::{Lsn, Oid};
 use crate::session::Session;
-use feed::Feed;
+use feed::{Feed, RoundSummary};
 use gaps::{BaseState, GapReport};
 use observer::Observer;
 use visibility::{OpenWriters, wait_for_logged};
@@ -33,6 +33,10 @@ use visibility::{OpenWriters, wait_for_logged};
 /// The bytes of WAL that one round covers at most, so that a follower that is far behind makes
 /// progress durable on its way.
 const STEP: u64 = 256 << 20;
+
+/// The number of times that one round reads the log at most. It reads again after it finds a table
+/// gone, because that table's last changes may follow the end that it chose before.
+const MAX_READS: u32 = 3;
 
 /// Follows one database over a control session and a feed.
 struct Follower {
@@ -101,6 +105,45 @@ async fn check_database(session: &Session, database: Oid) -> Result<(), Fault> {
     }
 }
 
+/// How far a read of the log got.
+struct Reach {
+    /// The server's time before the end was chosen.
+    now: Timestamp,
+    is_behind: bool,
+    /// The position before which all commits are visible.
+    visible_before: Lsn,
+}
+
+impl Follower {
+    /// Reads the log up to its current end or for one step, and waits until its commits are visible.
+    async fn read_log(
+        &mut self,
+        sink: &mut dyn LogSink,
+        read: &mut RoundSummary,
+    ) -> Result<Reach, Fault> {
+        let session = &self.session;
+        // Read the clock first, so that every commit acknowledged by then precedes the end.
+        let now = clock(session).await?;
+        let server_end = log_end(session).await?.max(self.position);
+        let open = hold::writers(session).await?.into_iter();
+        let open: BTreeSet<u32> = open.map(|writer| writer.xid).collect();
+        self.writers.update(server_end, &open);
+        // Unflushed log can be lost in a crash, and other records then take its positions.
+        wait_until_flushed(session, server_end).await?;
+
+        let end = server_end.min(self.position.plus(STEP));
+        let reading = (self.feed).read(session, self.position..end, &open, sink, read);
+        Box::pin(reading).await?;
+        self.position = end;
+        let remaining = wait_for_logged(session, open, &read.open_committed).await?;
+        Ok(Reach {
+            now,
+            is_behind: end < server_end,
+            visible_before: self.writers.visible_before(&remaining),
+        })
+    }
+}
+
 #[async_trait]
 impl LogFollower for Follower {
     async fn rebase(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
@@ -116,25 +159,21 @@ impl LogFollower for Follower {
     }
 
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
-        let session = &self.session;
-        // Read the clock first, so that every commit acknowledged by then precedes the end.
-        let now = clock(session).await?;
-        let server_end = log_end(session).await?.max(self.position);
-        let open = hold::writers(session).await?.into_iter();
-        let open: BTreeSet<u32> = open.map(|writer| writer.xid).collect();
-        self.writers.update(server_end, &open);
-        // Unflushed log can be lost in a crash, and other records then take its positions.
-        wait_until_flushed(session, server_end).await?;
-
-        let end = server_end.min(self.position.plus(STEP));
-        let reading = self.feed.read(session, self.position..end, &open, sink);
-        let read = Box::pin(reading).await?;
-        let remaining = wait_for_logged(session, open, &read.open_committed).await?;
-        let visible_before = self.writers.visible_before(&remaining);
-        let (base, changed) = (&self.base.catalog, &read.last_changes.times);
-        let observing = (self.observer).observe(session, base, visible_before, changed);
-        let observation = Box::pin(observing).await?;
-        self.position = end;
+        let (mut read, mut reads) = (RoundSummary::default(), 0);
+        let reach = loop {
+            let reach = Box::pin(self.read_log(sink, &mut read)).await?;
+            let has_lost_table = Box::pin(self.observer.describe(&self.session)).await?;
+            reads += 1;
+            if !has_lost_table || reach.is_behind || reads == MAX_READS {
+                break reach;
+            }
+        };
+        let (session, changes) = (&self.session, &mut self.feed.last_changes);
+        let base = &self.base.catalog;
+        let ending = (self.observer).end_round(session, base, reach.visible_before, &changes.times);
+        let observation = Box::pin(ending).await?;
+        let relations = &self.observer.description().schema.relations;
+        changes.end_round(|table| relations.contains_key(&table));
 
         let known = self
             .gaps
@@ -144,18 +183,17 @@ impl LogFollower for Follower {
             Some(gaps) => gaps,
             None => GapReport::of(&self.base, self.observer.description(), &self.request)?,
         };
-        let is_behind = end < server_end;
         let is_quiet = read.transactions == 0
             && observation.is_unchanged
             && !awaited::is_awaited(session).await?;
         let round = LogRound {
-            end: end.0,
-            until: match is_behind {
+            end: self.position.0,
+            until: match reach.is_behind {
                 // An earlier time ends before one of these commits.
                 true => Timestamp::from_micros(read.latest.as_micros().saturating_sub(1)),
-                false => now,
+                false => reach.now,
             },
-            is_behind,
+            is_behind: reach.is_behind,
             is_quiet,
             description: observation.description,
             details: observation.details,

@@ -69,7 +69,7 @@ pub(in crate::member) struct Details {
     /// The sequences whose values differ from [`Description::sequences`]. `None` means that the
     /// value could not be read, or that the sequence was set back during the segment.
     pub(in crate::member) sequences: BTreeMap<Oid, Option<SequenceState>>,
-    /// The tables that were changed and then dropped during the segment.
+    /// The tables that were dropped during the segment, if the follower has seen them change.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(in crate::member) dropped: BTreeMap<Oid, DroppedTable>,
 }

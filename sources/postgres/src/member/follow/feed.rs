@@ -78,17 +78,17 @@ pub(super) struct Feed {
     transport: Transport,
     names: HoldNames,
     filter: MessageFilter,
+    pub(super) last_changes: LastChanges,
 }
 
-/// The transactions of a window.
+/// The transactions of a round.
 #[derive(Debug, Default)]
-pub(super) struct WindowSummary {
+pub(super) struct RoundSummary {
     pub(super) transactions: u64,
     /// The latest commit time.
     pub(super) latest: Timestamp,
     /// The transactions that have committed although they were still open at the window's end.
     pub(super) open_committed: BTreeSet<u32>,
-    pub(super) last_changes: LastChanges,
 }
 
 /// Passes the messages of a window to a sink.
@@ -99,7 +99,8 @@ struct WindowWriter<'a> {
     sink: &'a mut dyn LogSink,
     batch: BytesMut,
     is_in_transaction: bool,
-    summary: WindowSummary,
+    summary: &'a mut RoundSummary,
+    last_changes: &'a mut LastChanges,
 }
 
 impl Feed {
@@ -157,18 +158,21 @@ impl Feed {
             transport,
             names,
             filter: MessageFilter::new(start),
+            last_changes: LastChanges::default(),
         })
     }
 
-    /// Passes the transactions that commit in a window to `sink`. The window must be flushed, and
-    /// start where the previous one ended. `open` lists the transactions to look out for.
+    /// Passes the transactions that commit in a window to `sink`, and adds them to `summary`. The
+    /// window must be flushed, and start where the previous one ended. `open` lists the
+    /// transactions to look out for.
     pub(super) async fn read(
         &mut self,
         control: &Session,
         window: Range<Lsn>,
         open: &BTreeSet<u32>,
         sink: &mut dyn LogSink,
-    ) -> Result<WindowSummary, Fault> {
+        summary: &mut RoundSummary,
+    ) -> Result<(), Fault> {
         self.filter.restart(window.start);
         let mut writer = WindowWriter {
             window,
@@ -177,7 +181,8 @@ impl Feed {
             sink,
             batch: BytesMut::new(),
             is_in_transaction: false,
-            summary: WindowSummary::default(),
+            summary,
+            last_changes: &mut self.last_changes,
         };
         match &mut self.transport {
             Transport::Stream { stream, ahead } => {
@@ -343,7 +348,7 @@ impl WindowWriter<'_> {
                 self.summary.latest = self.summary.latest.max(begun.time);
             }
         }
-        self.summary.last_changes.note(message, self.summary.latest);
+        self.last_changes.note(message, self.summary.latest);
         if message.first() == Some(&b'C') {
             self.is_in_transaction = false;
         }
@@ -357,7 +362,7 @@ impl WindowWriter<'_> {
         self.sink.write(self.batch.split().freeze()).await
     }
 
-    async fn finish(mut self) -> Result<WindowSummary, Fault> {
+    async fn finish(mut self) -> Result<(), Fault> {
         if self.is_in_transaction {
             let message = "the change stream ends inside a transaction";
             return Err(Fault::new(ErrorCode::Corrupted, message));
@@ -365,6 +370,6 @@ impl WindowWriter<'_> {
         if !self.batch.is_empty() {
             self.flush().await?;
         }
-        Ok(self.summary)
+        Ok(())
     }
 }

@@ -14,7 +14,7 @@ use crate::hold::HoldNames;
 use crate::identifier::qualified;
 use crate::layout::{Lsn, Oid};
 use crate::member::catalog::{DatabaseCatalog, to_json};
-use crate::member::definition_marks::{self, ObjectKey};
+use crate::member::definition_marks::{self, DefinitionMark, ObjectKey};
 use crate::member::stamps;
 use crate::restore::MaterializedView;
 use crate::schema::PG_CLASS;
@@ -56,7 +56,7 @@ pub(super) struct Observer {
     names: HoldNames,
     scope: Scope,
     description: Description,
-    /// The stored form of the description. Empty before the first round.
+    /// The stored form of the description.
     encoded: Bytes,
     details: Details,
     /// The digest of the system catalogs from which the description's schema was read.
@@ -67,9 +67,10 @@ pub(super) struct Observer {
     is_descending: BTreeMap<Oid, bool>,
     /// The last value that was read of each.
     last_values: BTreeMap<Oid, SequenceState>,
-    /// The previous round's last changes, if a sequence was unreadable. Its table may have been
-    /// dropped just after the snapshot, and only this round can then cover those changes.
-    carried: BTreeMap<Oid, Timestamp>,
+    /// Whether the description has changed in this round.
+    is_new: bool,
+    /// The tables that have left the description in this round, as it had them.
+    lost: BTreeMap<Oid, (DefinitionMark, RelationState)>,
 }
 
 impl Observer {
@@ -89,7 +90,8 @@ impl Observer {
             sequences: Vec::new(),
             is_descending: BTreeMap::new(),
             last_values: BTreeMap::new(),
-            carried: BTreeMap::new(),
+            is_new: true,
+            lost: BTreeMap::new(),
         }
     }
 
@@ -104,33 +106,52 @@ impl Observer {
         tables.map(|it| (name(&it.relation), it.until)).collect()
     }
 
-    /// Describes the database as of now. `session` must be outside a transaction. `changed` has the
-    /// times until which tables kept the previous round's definition.
-    pub(super) async fn observe(
+    /// Describes the database as of now. `session` must be outside a transaction. Returns whether
+    /// a table was dropped since the last call.
+    pub(super) async fn describe(&mut self, session: &Session) -> Result<bool, Fault> {
+        let lost_before = self.lost.len();
+        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+        session.execute(begin).await?;
+        let snapshot = definition_marks::snapshot(session).await?;
+        if snapshot != self.details.snapshot {
+            if let Some(before) = self.update_schema(session).await? {
+                self.is_new = true;
+                let now = &self.description.schema.relations;
+                for (oid, relation) in before.relations {
+                    let mark = before.marks.get(&ObjectKey::new(PG_CLASS, oid));
+                    let is_lost = relation.is_table && !now.contains_key(&oid);
+                    if let Some(mark) = mark.filter(|_| is_lost) {
+                        self.lost.insert(oid, (*mark, relation));
+                    }
+                }
+            }
+            self.is_new |= self.update_rest(session).await?;
+        }
+        session.execute("COMMIT").await?;
+        self.details.snapshot = snapshot;
+        Ok(self.lost.len() > lost_before)
+    }
+
+    /// Reads the sequences, and encodes the round's last description. `changed` has the times until
+    /// which tables kept the previous round's definition.
+    pub(super) async fn end_round(
         &mut self,
         session: &Session,
         base: &DatabaseCatalog,
         visible_before: Lsn,
         changed: &BTreeMap<Oid, Timestamp>,
     ) -> Result<Observation, Fault> {
-        let mut times = std::mem::take(&mut self.carried);
-        times.extend(changed);
-        let mut dropped = self.as_described(&times);
-        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
-        session.execute(begin).await?;
-        let snapshot = definition_marks::snapshot(session).await?;
-        let mut is_new = self.encoded.is_empty();
-        if snapshot != self.details.snapshot {
-            is_new |= self.update_schema(session).await?;
-            is_new |= self.update_rest(session).await?;
-        }
-        session.execute("COMMIT").await?;
-        dropped.retain(|oid, _| !self.description.schema.relations.contains_key(oid));
-
+        let is_new = std::mem::take(&mut self.is_new);
+        let lost = std::mem::take(&mut self.lost).into_iter();
+        let dropped = lost.filter_map(|(oid, (mark, relation))| {
+            let table = DroppedTable {
+                until: *changed.get(&oid)?,
+                mark,
+                relation,
+            };
+            Some((oid, table))
+        });
         let mut values = read_sequences(session, &self.sequences).await?;
-        if values.len() < self.sequences.len() {
-            self.carried.clone_from(changed);
-        }
         let has_restart = self.remove_restarted(&mut values);
         if is_new {
             self.description.sequences.clone_from(&values);
@@ -144,10 +165,10 @@ impl Observer {
         let sequences: BTreeMap<_, _> = moved.collect();
         let is_unchanged = !is_new && !has_restart && sequences == self.details.sequences;
         self.details = Details {
-            snapshot,
+            snapshot: std::mem::take(&mut self.details.snapshot),
             visible_before,
             sequences,
-            dropped,
+            dropped: dropped.collect(),
         };
         Ok(Observation {
             description: self.encoded.clone(),
@@ -155,20 +176,6 @@ impl Observer {
             has_new_description: is_new,
             is_unchanged,
         })
-    }
-
-    /// Returns what the description has of some tables, in case the next one lacks them.
-    fn as_described(&self, tables: &BTreeMap<Oid, Timestamp>) -> BTreeMap<Oid, DroppedTable> {
-        let schema = &self.description.schema;
-        let described = tables.iter().filter_map(|(oid, until)| {
-            let table = DroppedTable {
-                until: *until,
-                mark: *schema.marks.get(&ObjectKey::new(PG_CLASS, *oid))?,
-                relation: schema.relations.get(oid)?.clone(),
-            };
-            Some((*oid, table))
-        });
-        described.collect()
     }
 
     /// Removes the sequences that were set back since the previous round, because their values may
@@ -183,11 +190,12 @@ impl Observer {
         values.len() < count
     }
 
-    /// Rereads the definitions if a system catalog was written. Returns whether they changed.
-    async fn update_schema(&mut self, session: &Session) -> Result<bool, Fault> {
+    /// Rereads the definitions if a system catalog was written. Returns the previous ones if they
+    /// differ.
+    async fn update_schema(&mut self, session: &Session) -> Result<Option<SchemaState>, Fault> {
         let digest = definition_marks::digest(session).await?;
         if digest == self.digest {
-            return Ok(false);
+            return Ok(None);
         }
         let (publication, slot) = (&self.names.publication, &self.names.slot);
         let mut stamps = stamps::read(session, publication, slot).await?;
@@ -219,7 +227,8 @@ impl Observer {
             .map(|facts| qualified(facts.name().0, facts.name().1))
             .collect();
         self.digest = digest;
-        Ok(replace(&mut self.description.schema, schema))
+        let before = std::mem::replace(&mut self.description.schema, schema);
+        Ok((before != self.description.schema).then_some(before))
     }
 
     /// Rereads the parts that the digest does not cover. Returns whether they changed.

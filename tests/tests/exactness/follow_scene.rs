@@ -1,0 +1,105 @@
+//! A small followed database, for tests of single restore points.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::eventually;
+use holdfast_types::{Millis, Timestamp};
+
+use crate::follow::{FollowedWorld, clock};
+use crate::trouble::is_over;
+
+pub(crate) const SCHEMA: &str = "
+CREATE TABLE orders (id serial PRIMARY KEY, state text, note text);
+ALTER TABLE orders ALTER note SET STORAGE EXTERNAL;
+INSERT INTO orders (state, note) SELECT 'new', repeat(n::text, 9000) FROM generate_series(1, 3) n;
+CREATE TABLE victims (id int PRIMARY KEY);
+CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
+CREATE TABLE events_0 PARTITION OF events FOR VALUES FROM (0) TO (10)";
+
+pub(crate) const ORDERS: &str = "SELECT id, state, md5(note) FROM orders ORDER BY id";
+
+/// A followed database, and the number of restores so far.
+pub(crate) struct Scene {
+    pub(crate) server: &'static Server,
+    pub(crate) database: String,
+    pub(crate) followed: FollowedWorld,
+    restores: u32,
+}
+
+impl Scene {
+    pub(crate) async fn new(more: &str) -> Self {
+        Self::with(more, &[]).await
+    }
+
+    pub(crate) async fn with(more: &str, options: &[(&str, &str)]) -> Self {
+        let server: &'static Server = Box::leak(Box::new(Server::start(Options::default())));
+        let database = server.create_database("shop");
+        server.psql(&database, &format!("{SCHEMA}; {more}"));
+        Self {
+            followed: FollowedWorld::start_with(server, &database, Millis(1000), options).await,
+            server,
+            database,
+            restores: 0,
+        }
+    }
+
+    /// Runs statements, and returns a later time that the log has reached.
+    pub(crate) async fn run(&self, sql: &str) -> Timestamp {
+        self.server.psql(&self.database, sql);
+        let time = clock(self.server);
+        self.followed.reach(time).await;
+        time
+    }
+
+    /// Restores tables, or the whole database, into a new database. Returns its name, or the error.
+    pub(crate) async fn restore(
+        &mut self,
+        time: impl ToString,
+        tables: &[&str],
+    ) -> Result<String, v1::Fault> {
+        self.restores += 1;
+        let name = format!("copy_{}", self.restores);
+        let cluster = &self.followed.world.cluster;
+        let mut request = cluster.restore_request(&time.to_string(), &name);
+        request.target = self.followed.world.target();
+        request.last_state = request.as_of.is_empty();
+        if !tables.is_empty() {
+            (self.server).psql("postgres", &format!("CREATE DATABASE {name}"));
+            let named = |table: &&str| format!("{}.public.{table}", self.database);
+            request.target = Some(v1::Target {
+                databases: Vec::new(),
+                tables: tables.iter().map(named).collect(),
+            });
+            request.into_db = std::mem::take(&mut request.new_db_name);
+        }
+        let submitted = cluster.client().submit_restore(request).await;
+        let job = submitted.expect("a restore job").job;
+        let job = cluster.until(job, "the restore ends", is_over).await;
+        job.error.map_or(Ok(name), Err)
+    }
+
+    pub(crate) async fn refusal(
+        &mut self,
+        time: Timestamp,
+        tables: &[&str],
+        object: &str,
+    ) -> v1::Fault {
+        let fault = self.restore(time, tables).await.expect_err(object);
+        assert_eq!(fault.code, "not-covered", "{fault:?}");
+        assert!(fault.message.contains(&format!("{object} (")), "{fault:?}");
+        fault
+    }
+
+    /// Waits for the incremental that the follower starts, and returns its description.
+    pub(crate) async fn automatic_layer(&self) -> String {
+        let client = self.followed.world.cluster.client();
+        eventually("an automatic incremental", || async {
+            let jobs = client.list_jobs(v1::ListJobsRequest::default()).await;
+            let jobs = jobs.ok()?.jobs.into_iter();
+            let mut done = jobs.filter(|job| job.state == "succeeded");
+            let layer = done.find(|job| job.description.contains("automatic"))?;
+            Some(layer.description)
+        })
+        .await
+    }
+}
