@@ -28,6 +28,8 @@ const INSTANTS: usize = 2;
 
 const HOLD: u64 = 70;
 
+const LARGE_OBJECTS: &str = "large objects";
+
 /// The initial schema of each database, for every seed.
 const SCHEMA: &str = "CREATE TYPE mood AS ENUM ('sad', 'happy');
     CREATE FUNCTION twice(n int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n * 2';
@@ -91,10 +93,10 @@ const UNLOGGED: [(&str, &[&str]); 22] = [
     ("CREATE SCHEMA s_{n}", &["schema s_"]),
     (
         "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET work_mem = ''{n}MB''', current_database()); END $$",
-        &["database settings"],
+        &["database settings", "database d_"],
     ),
     ("CREATE ROLE hf_{n}", &["role hf_"]),
-    ("SELECT lo_from_bytea(0, 'one')", &["large objects"]),
+    ("SELECT lo_from_bytea(0, 'one')", &[LARGE_OBJECTS]),
     ("DROP VIEW seen", &["public.seen"]),
 ];
 
@@ -260,6 +262,13 @@ impl World {
         let mut windows: Vec<(Vec<Moment>, UnloggedChanges)> = Vec::new();
         for _ in 0..LAYERS {
             let (mut moments, mut untold) = (Vec::new(), UnloggedChanges::new());
+            // Large objects are never in the log, so those of an earlier window count too.
+            if windows
+                .iter()
+                .any(|(_, earlier)| earlier.contains(LARGE_OBJECTS))
+            {
+                untold.insert(LARGE_OBJECTS);
+            }
             // Every third window has no unlogged change. Most of the others have one.
             let count = [0, 0, 1, 1, 1, 2]
                 .choose(&mut self.random)
