@@ -35,6 +35,8 @@ pub use rows::{TupleFields, TupleRow, TupleRows};
 pub use summary::TupleFileSummary;
 pub use writer::{TupleFileOptions, TupleFileWriter};
 
+use holdfast_types::Fault;
+
 use crate::indexed_file::FileForm;
 
 const FORM: FileForm = FileForm {
@@ -99,4 +101,12 @@ mod head {
     pub(super) const RECODED: u8 = 0b110_0000;
     /// The fields are encoded as words. Since version 2.
     pub(super) const WORDS: u8 = 1 << 7;
+}
+
+fn unknown_encoding() -> Fault {
+    FORM.damaged("a column has an unknown encoding")
+}
+
+fn column_too_long() -> Fault {
+    FORM.damaged("a column is longer than its block")
 }

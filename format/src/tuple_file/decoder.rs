@@ -12,7 +12,7 @@ use super::recoded::{self, Recoding};
 use super::words::{self, WordBuffers};
 use super::{
     BLOCK_SIZE, FORM, MAX_SHUFFLED_WIDTH, NULL, STREAM_ZSTD, TupleBlock, TupleIndex, TupleRows,
-    VERSION_LARGE_DICTIONARY, VERSION_RECODED, head,
+    VERSION_LARGE_DICTIONARY, VERSION_RECODED, column_too_long, head, unknown_encoding,
 };
 use crate::indexed_file::checksum;
 use crate::wire::Decoder;
@@ -152,7 +152,7 @@ impl TupleDecoder {
             || (is_shuffled && size != 0)
             || (nulls == head::ALL_NULL && code != head::ALL_NULL)
         {
-            return Err(FORM.damaged("a column has an unknown encoding"));
+            return Err(unknown_encoding());
         }
         if nulls == head::ALL_NULL {
             column.shape = FieldWidth::Null;
@@ -184,9 +184,7 @@ impl TupleDecoder {
                 scratch,
                 *budget,
             )?;
-            *budget = budget
-                .checked_sub(total)
-                .ok_or_else(|| FORM.damaged("a column is longer than its block"))?;
+            *budget = budget.checked_sub(total).ok_or_else(column_too_long)?;
             return Ok(());
         }
         let total = match width {
@@ -210,12 +208,10 @@ impl TupleDecoder {
                 fill_lengths(stream, present, &mut column.lengths)?
             }
         };
-        *budget = budget
-            .checked_sub(total)
-            .ok_or_else(|| FORM.damaged("a column is longer than its block"))?;
+        *budget = budget.checked_sub(total).ok_or_else(column_too_long)?;
         column.shuffled = match width {
             Some(width @ 2..=MAX_SHUFFLED_WIDTH) if is_shuffled => width,
-            _ if is_shuffled => return Err(FORM.damaged("a column has an unknown encoding")),
+            _ if is_shuffled => return Err(unknown_encoding()),
             _ => 0,
         };
         if is_by_words {

@@ -6,9 +6,9 @@ use std::ops::Range;
 use super::column::write_head;
 use super::decoder::BlockInput;
 use super::fields::Fields;
-use super::recoded::{Recoding, unknown};
+use super::recoded::Recoding;
 use super::streams::{ColumnOutput, Stream};
-use super::{FORM, MAX_BLOCK_ROWS};
+use super::{MAX_BLOCK_ROWS, column_too_long, unknown_encoding};
 use crate::wire::Encoder;
 
 /// The minimum number of rows per distinct value.
@@ -217,9 +217,8 @@ pub(super) fn read(
     data: &mut Vec<u8>,
 ) -> Result<Vec<u32>, Fault> {
     if count == 0 || count > size.max_entries() as u64 {
-        return Err(unknown());
+        return Err(unknown_encoding());
     }
-    let too_long = || FORM.damaged("a column is longer than its block");
     let (mut values, mut sizes) = (Vec::new(), Vec::new());
     let indices = match size {
         Size::Small => {
@@ -236,7 +235,7 @@ pub(super) fn read(
             // Every entry occurs in the column.
             let total = sizes.iter().map(|size| usize::from(*size)).sum();
             if total > budget {
-                return Err(too_long());
+                return Err(column_too_long());
             }
             source.fill(total, &mut values)?;
             read_planes(source, present, stream)?
@@ -256,7 +255,7 @@ pub(super) fn read(
         .max()
         .is_some_and(|most| usize::from(*most) >= entries.len())
     {
-        return Err(unknown());
+        return Err(unknown_encoding());
     }
     let entry = |index: &u16| {
         entries
@@ -267,7 +266,7 @@ pub(super) fn read(
     let lengths: Vec<u32> = indices.iter().map(|index| entry(index).0 as u32).collect();
     let total: usize = lengths.iter().map(|length| *length as usize).sum();
     if total > budget {
-        return Err(too_long());
+        return Err(column_too_long());
     }
     data.reserve(total.saturating_add(SHORT));
     for (length, start) in indices.iter().map(entry) {

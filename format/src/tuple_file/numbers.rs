@@ -4,7 +4,7 @@
 
 use holdfast_types::Fault;
 
-use super::FORM;
+use super::unknown_encoding;
 use crate::wire::{Decoder, Encoder};
 
 /// The bit of the form byte that marks deltas. The lower bits hold the bytes per number.
@@ -94,7 +94,7 @@ impl Packing {
             size: form & !DELTA,
         };
         if packing.size > MAX_SIZE || packing.step == 0 {
-            return Err(FORM.damaged("a column has an unknown encoding"));
+            return Err(unknown_encoding());
         }
         Ok(packing)
     }

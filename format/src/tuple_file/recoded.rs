@@ -10,7 +10,7 @@ use super::dictionary::{self, Size};
 use super::fields::Fields;
 use super::numbers::Packing;
 use super::streams::{ColumnOutput, Stream};
-use super::{FORM, NULL, head};
+use super::{NULL, head, unknown_encoding};
 use crate::wire::Encoder;
 
 /// How the fields of a column are recoded.
@@ -142,7 +142,7 @@ pub(super) fn read(
         _ => false,
     };
     if !is_sound {
-        return Err(unknown());
+        return Err(unknown_encoding());
     }
     set_lengths(column, &lengths, (rows, present));
     Ok(column.unpacked.len())
@@ -171,8 +171,4 @@ fn set_lengths(column: &mut Column, lengths: &[u32], (rows, present): (usize, us
         }
         _ => lengths.clone_into(&mut column.lengths),
     }
-}
-
-pub(super) fn unknown() -> Fault {
-    FORM.damaged("a column has an unknown encoding")
 }

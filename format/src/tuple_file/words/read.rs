@@ -3,8 +3,8 @@
 use holdfast_types::Fault;
 
 use super::{LENGTH, LITERAL, MAX_ENTRIES, Pieces, SHORT};
-use crate::tuple_file::FORM;
 use crate::tuple_file::decoder::BlockInput;
+use crate::tuple_file::{column_too_long, unknown_encoding};
 use crate::wire::Decoder;
 
 /// The number of words that are looked up before any is written. Lookups then do not wait for
@@ -48,14 +48,16 @@ pub(in crate::tuple_file) fn read(
         let (mut words, mut lengths) = ([0u64; GROUP], 0u64);
         for (first, word) in firsts.iter().zip(&mut words) {
             let known = short.get(usize::from(*first)).copied();
-            let (bytes, length) = known.or_else(|| rare(*first)).ok_or_else(unknown)?;
+            let (bytes, length) = known
+                .or_else(|| rare(*first))
+                .ok_or_else(unknown_encoding)?;
             (*word, lengths) = (bytes, lengths >> 8 | u64::from(length) << 56);
         }
         lengths = lengths.wrapping_shr((GROUP.wrapping_sub(firsts.len()) << 3) as u32);
         let group = room
             .get_mut(at..)
             .and_then(<[u8]>::first_chunk_mut::<GROUP_BYTES>);
-        let (group, mut end) = (group.ok_or_else(too_long)?, 0usize);
+        let (group, mut end) = (group.ok_or_else(column_too_long)?, 0usize);
         // Each word is written as eight bytes, and the next word overwrites the excess.
         for (word, length) in words.into_iter().zip(lengths.to_le_bytes()) {
             if let Some(to) = group.get_mut(end..end.wrapping_add(LENGTH)) {
@@ -67,7 +69,7 @@ pub(in crate::tuple_file) fn read(
     }
     text.truncate(total);
     if at != total || seconds.next().is_some() || literals.next().is_some() {
-        return Err(too_long());
+        return Err(column_too_long());
     }
     Ok(())
 }
@@ -79,13 +81,13 @@ impl WordBuffers {
             let count = usize::try_from(source.take(Decoder::varint)?).unwrap_or(usize::MAX);
             // A word has at least one byte.
             if count > total {
-                return Err(unknown());
+                return Err(unknown_encoding());
             }
             Ok(count)
         };
         let (entries, firsts, seconds, literals) = (count()?, count()?, count()?, count()?);
         if entries > MAX_ENTRIES {
-            return Err(unknown());
+            return Err(unknown_encoding());
         }
         self.entries.fill(source, entries, total)?;
         source.fill(firsts, &mut self.firsts)?;
@@ -105,12 +107,12 @@ impl Pieces {
         source.fill(count, &mut self.lengths)?;
         let lengths = || self.lengths.iter().map(|length| usize::from(*length));
         if lengths().any(|length| !(1..=LENGTH).contains(&length)) {
-            return Err(unknown());
+            return Err(unknown_encoding());
         }
         // Every listed or literal word occurs in the text.
         let total = lengths().sum();
         if total > text {
-            return Err(too_long());
+            return Err(column_too_long());
         }
         source.fill(total, &mut self.bytes)?;
         // The padding lets every word be loaded as eight bytes.
@@ -127,12 +129,4 @@ impl Pieces {
             (u64::from_le_bytes(word), *length)
         })
     }
-}
-
-fn unknown() -> Fault {
-    FORM.damaged("a column has an unknown encoding")
-}
-
-fn too_long() -> Fault {
-    FORM.damaged("a column is longer than its block")
 }
