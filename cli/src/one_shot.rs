@@ -27,16 +27,20 @@ pub(crate) struct OneShot {
 }
 
 impl OneShot {
-    /// Starts the local cluster. `job` distinguishes this command from others.
-    pub(crate) async fn start(
+    /// Starts the local cluster. `job` distinguishes this command from others. `meanwhile` runs
+    /// while the cluster starts, unless another process has the job.
+    pub(crate) async fn start<T>(
         context: &Context,
         arguments: &OneShotArgs,
         job: &[&str],
-    ) -> Result<Self, Fault> {
+        meanwhile: impl Future<Output = T>,
+    ) -> Result<(Self, T), Fault> {
         let given = arguments.state_dir.clone();
         let directory = StateDirectory::of_job(&context.env, given, job).await?;
         roles::warn_of_public_key(context.output, &directory.path(KEY_FILE));
-        Self::start_in(context, arguments, directory).await
+        let starting = Box::pin(Self::start_in(context, arguments, directory));
+        let (one_shot, done) = tokio::join!(starting, meanwhile);
+        Ok((one_shot?, done))
     }
 
     /// Starts a local cluster that resumes no job and keeps no state.

@@ -162,12 +162,15 @@ async fn run_here(
         // Keep this job distinct from an interrupted backup of the whole server.
         job.push(database);
     }
-    let mut one_shot = OneShot::start(context, &arguments.one_shot, &job).await?;
+    let opening = Box::pin(async { OpenServer::open(context, &mut server.clone()).await });
+    let (mut one_shot, opened) =
+        OneShot::start(context, &arguments.one_shot, &job, opening).await?;
     let follows = arguments.follow;
     arguments.start_chain |= follows && arguments.append.is_none();
     let start_chain = arguments.start_chain;
     let is_alone = !start_chain && arguments.append.is_none();
-    let backing_up = back_up(context, &mut one_shot, arguments, encryption, server, into);
+    let backing_up =
+        async { back_up(context, &mut one_shot, arguments, encryption, opened?, into).await };
     let mut done = Box::pin(backing_up).await;
     if follows && matches!(done, Ok(Exit::Ok | Exit::Problems)) {
         done = following::watch(context, one_shot.cluster()).await;
@@ -224,10 +227,9 @@ async fn back_up(
     one_shot: &mut OneShot,
     arguments: BackupArgs,
     encryption: Option<v1::EncryptionKeys>,
-    mut server: ServerAddress,
+    opened: OpenServer,
     into: StoreUris,
 ) -> Result<Exit, Fault> {
-    let opened = OpenServer::open(context, &mut server).await?;
     if arguments.follow
         && arguments.append.is_none()
         && following::job(one_shot.cluster()).await?.is_some()

@@ -218,7 +218,7 @@ async fn run_here(
     }
     let place = place_of(&request.from.0);
     let what = ["restore", server.job_key.as_str(), place.as_str()];
-    let mut one_shot = OneShot::start(context, one_shot, &what).await?;
+    let (mut one_shot, ()) = OneShot::start(context, one_shot, &what, async {}).await?;
     let done = Box::pin(restore(context, &mut one_shot, request, server)).await;
     one_shot.end(context).await;
     done

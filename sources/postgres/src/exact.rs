@@ -27,7 +27,8 @@ const HOLDERS: usize = 2;
 #[derive(Debug)]
 pub struct HeldSnapshot {
     lsn: Lsn,
-    exact: bool,
+    /// The server of an exact snapshot.
+    system_id: Option<u64>,
     holders: Vec<Holder>,
 }
 
@@ -61,6 +62,7 @@ impl HeldSnapshot {
         let holder = || Box::pin(Session::connect(env, dsn, Purpose::Control));
         let slots = Box::pin(ReplicationSession::connect(env, dsn));
         let (first, mut slots) = try_join!(holder(), slots)?;
+        let system_id = slots.identify().await?.system_id;
         // A temporary slot belongs to its session, so the backend's pid makes the name unique.
         let name = format!("holdfast_exact_{}", slots.pid());
         let creating = create_slot(&first, &mut slots, &name, true, deadline, show);
@@ -68,7 +70,7 @@ impl HeldSnapshot {
         let (slot, second) = try_join!(creating, holder())?;
         let mut held = Self {
             lsn: slot.consistent_point,
-            exact: true,
+            system_id: Some(system_id),
             holders: Vec::with_capacity(HOLDERS),
         };
         for session in [first, second] {
@@ -93,7 +95,7 @@ impl HeldSnapshot {
             .await?;
         let mut held = Self {
             lsn: Lsn::ZERO,
-            exact: false,
+            system_id: None,
             holders: Vec::with_capacity(HOLDERS),
         };
         held.add(first).await?;
@@ -123,7 +125,13 @@ impl HeldSnapshot {
     /// Whether the position is exact.
     #[must_use]
     pub fn is_exact(&self) -> bool {
-        self.exact
+        self.system_id.is_some()
+    }
+
+    /// Returns the system id of the server, if the snapshot is exact.
+    #[must_use]
+    pub fn system_id(&self) -> Option<u64> {
+        self.system_id
     }
 
     /// Returns the id that any process can pass to [`import`].

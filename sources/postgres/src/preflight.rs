@@ -72,8 +72,8 @@ pub async fn check(env: &Env, dsn: &Dsn, request: &Request) -> Result<Report, Fa
     check_with(env, dsn, &session, request, &drop).await
 }
 
-/// Like [`check`], over an open session. `reuse` receives each session that has read a database's
-/// catalogs, because its backend has them cached.
+/// Like [`check`], over an open session. `reuse` receives each session that the check no longer
+/// needs.
 pub(crate) async fn check_with(
     env: &Env,
     dsn: &Dsn,
@@ -83,8 +83,9 @@ pub(crate) async fn check_with(
 ) -> Result<Report, Fault> {
     let databases = choose(databases(session).await?, request)?;
     // This runs alone, because it counts the open sessions.
-    let (of_server, identity) = server::look(env, dsn, session, databases.len(), request).await?;
-    let shared = pooler::look(env, dsn, session);
+    let mut of_server = server::look(session, databases.len(), request).await?;
+    let activity = server::look_further(env, dsn, session, &mut of_server);
+    let shared = pooler::look(env, dsn, session, reuse);
     let mut checks = Vec::new();
     for database in &databases {
         checks.push(database::look(env, dsn, database, request, reuse));
@@ -92,7 +93,7 @@ pub(crate) async fn check_with(
     let checks = stream::iter(checks)
         .buffered(CONCURRENT_DATABASE_CHECKS)
         .try_collect();
-    let (mut findings, reports) = try_join!(shared, checks)?;
+    let (identity, mut findings, reports) = try_join!(activity, shared, checks)?;
     findings.extend(of_server);
     let mut report = Report {
         version: session.info().version,

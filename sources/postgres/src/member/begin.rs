@@ -33,21 +33,34 @@ pub(super) async fn begin(
     member: &PostgresMember,
     backup: &LoggedBackup,
 ) -> Result<Vec<LoggedRelation>, Fault> {
-    let session = Session::connect(&member.env, &member.dsn, Purpose::Control).await?;
-    throttle::check_spare_connections(&session).await?;
+    let session = member
+        .pooled(&member.dsn.database, Purpose::Control)
+        .await?;
+    let relations = Box::pin(plan(member, &session, backup)).await?;
+    member.idle.give_back(session);
+    Ok(relations)
+}
+
+/// Plans the backup over a session in the address's database.
+async fn plan(
+    member: &PostgresMember,
+    session: &Session,
+    backup: &LoggedBackup,
+) -> Result<Vec<LoggedRelation>, Fault> {
+    throttle::check_spare_connections(session).await?;
     let parents = parents(backup)?;
     let backup = &backup_of_chain(backup, &parents);
-    let present = databases(&session).await?;
+    let present = databases(session).await?;
     let chosen = choose(&present, backup, &parents)?;
     if backup.target == Target::Source {
-        note_half_dropped(&session, backup).await?;
+        note_half_dropped(session, backup).await?;
     }
     if chosen.is_empty() {
         return Ok(Vec::new());
     }
     let tool = member.tried_dump_tool(session.info().major());
     let continued = parents.keys().copied().collect();
-    let report = run_preflight(member, &session, backup, &chosen, continued);
+    let report = run_preflight(member, session, backup, &chosen, continued);
     let (report, tool) = join(report, tool).await;
     let report = report?;
     tool?;
@@ -56,7 +69,7 @@ pub(super) async fn begin(
     // retain.
     for database in closed.iter().filter(|it| !parents.contains_key(&it.oid)) {
         let names = member.hold_names(backup.hold, database.oid)?;
-        hold::drop_slot(&session, &names.slot).await?;
+        hold::drop_slot(session, &names.slot).await?;
     }
     if chosen.is_empty() {
         return Ok(Vec::new());
@@ -69,7 +82,7 @@ pub(super) async fn begin(
     // Only a full backup can use snapshot mode. For an incremental, the hold decides whether the
     // chain continues.
     if parents.is_empty() && report.mode != Mode::Log {
-        let identity = system(&session).await?;
+        let identity = system(session).await?;
         let snapshots = plan_snapshots(backup, &chosen, &report, identity, false);
         relations.extend(snapshots?);
         return Ok(relations);

@@ -11,7 +11,7 @@ use super::{PostgresMember, any_database};
 use crate::catalog::{Database, databases};
 use crate::hold;
 use crate::layout::Lsn;
-use crate::session::{Session, is_permanent_read_error};
+use crate::session::{Purpose, Session, is_permanent_read_error};
 
 const IS_WAL_SENDER: &str = "SELECT FROM pg_catalog.pg_stat_replication WHERE pid = $1";
 
@@ -86,13 +86,18 @@ pub(super) async fn advance(
 
 /// See [`holdfast_source::LoggedSource::release`].
 pub(super) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(), Fault> {
-    let session = any_database(member).await?;
+    let is_unplaced = member.unplaced.remove(hold);
+    // An idle session may be with a former primary, which only matters if there is a slot.
+    let idle = is_unplaced.then(|| member.idle.take(&member.dsn.database, Purpose::Control));
+    let session = match idle.flatten() {
+        Some(session) => session,
+        None => any_database(member).await?,
+    };
     if session.info().in_recovery {
         // Holds are never placed on a standby.
         return Ok(());
     }
     let present = databases(&session).await?;
-    let is_unplaced = member.unplaced.remove(hold);
     let mut releases = Vec::new();
     for database in &present {
         // Even for an unplaced hold, drop any slot from this session, because an earlier process

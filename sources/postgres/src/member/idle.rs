@@ -37,16 +37,16 @@ impl IdleSessions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes an idle session for this database and purpose, if there is one.
+    /// Takes the most recently used session for this database and purpose, if there is one.
     pub(super) fn take(&self, database: &str, purpose: Purpose) -> Option<Session> {
         let mut state = self.lock();
         state.idle.retain(|idle| !idle.session.is_spoilt());
         let mut idle = state.idle.iter();
-        let place = idle.position(|idle| {
+        let place = idle.rposition(|idle| {
             let info = idle.session.info();
             info.database == database && info.client_encoding == purpose.encoding(info)
         })?;
-        Some(state.idle.swap_remove(place).session)
+        Some(state.idle.remove(place).session)
     }
 
     /// Returns a session to the pool. It must be outside a transaction and have its original

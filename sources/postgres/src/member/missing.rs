@@ -45,6 +45,8 @@ pub(super) async fn missing(
         )
         .await?;
     let present: BTreeSet<String> = rows.iter().map(|row| row.get(0)).collect();
+    // The backup is planned next.
+    member.idle.give_back(session);
     let mut missing = Vec::new();
     for (database, names) in requested {
         if present.contains(database) {

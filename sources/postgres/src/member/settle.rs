@@ -35,7 +35,7 @@ use crate::dsn::Dsn;
 use crate::exact::{HeldSnapshot, log_end};
 use crate::hold::{self, HoldWait, WaitReporter};
 use crate::layout::{Handling, Layout, Lsn, Oid, WholeReason};
-use crate::session::{Session, is_permanent_read_error};
+use crate::session::{Purpose, Session, is_permanent_read_error};
 use changes::{ChangeCollector, WindowChanges};
 use followed::Reach;
 use schema::SnapshotSchema;
@@ -103,7 +103,11 @@ async fn settle_database(
     window: Window,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
-    let session = member.control(&plan.name).await?;
+    let session = match plan.is_exact {
+        true => member.pooled(&plan.name, Purpose::Control).await?,
+        // This session checks the server, so it must be with the one that the address leads to now.
+        false => member.control(&plan.name).await?,
+    };
     throttle::check_spare_connections(&session).await?;
     let mut settling = SettleContext {
         member,
@@ -270,6 +274,9 @@ impl SettleContext<'_> {
             }
             false => HeldSnapshot::plain(env, dsn).await?,
         };
+        if let Some(system_id) = held.system_id() {
+            self.check_server(system_id)?;
+        }
         let taken_at = clock(&self.session).await?;
         let mut small = SmallCopies::default();
         // Relations that changed after an earlier snapshot may keep doing so. Read them immediately

@@ -13,7 +13,12 @@ const ROUNDS: usize = 3;
 /// Detects a pooler that shares connections, where one backend serves two open sessions in turn.
 /// Settings, snapshots and locks would then move between sessions. A pid that differs from the one
 /// sent at login proves nothing, because providers' proxies replace it.
-pub(super) async fn look(env: &Env, dsn: &Dsn, first: &Session) -> Result<Vec<Finding>, Fault> {
+pub(super) async fn look(
+    env: &Env,
+    dsn: &Dsn,
+    first: &Session,
+    reuse: &(dyn Fn(Session) + Sync),
+) -> Result<Vec<Finding>, Fault> {
     let second = match Session::connect(env, dsn, Purpose::Control).await {
         Ok(session) => session,
         // The session's settings did not persist.
@@ -32,6 +37,7 @@ pub(super) async fn look(env: &Env, dsn: &Dsn, first: &Session) -> Result<Vec<Fi
             return Ok(vec![shared("a session's backend changed")]);
         }
     }
+    reuse(second);
     Ok(Vec::new())
 }
 

@@ -21,6 +21,7 @@ const SMALL_KEEP_MB: i64 = 1024;
 
 /// Selects the server's settings and usage. `$CLIENTS` is replaced before use.
 const FACTS: &str = "
+WITH settings AS MATERIALIZED (SELECT name, setting FROM pg_catalog.pg_settings)
 SELECT pg_catalog.current_setting('wal_level'),
        r.rolreplication OR r.rolsuper OR coalesce((SELECT pg_catalog.pg_has_role(m.oid, 'USAGE') FROM pg_catalog.pg_roles m
                                                    WHERE m.rolname = 'rds_replication'), false),
@@ -33,21 +34,18 @@ SELECT pg_catalog.current_setting('wal_level'),
          - $CLIENTS,
        r.rolconnlimit::int8,
        (SELECT count(*) FROM pg_catalog.pg_stat_activity a WHERE a.usename = current_user AND a.backend_type = 'client backend'),
-       (SELECT setting::int8 FROM pg_catalog.pg_settings WHERE name = 'max_slot_wal_keep_size'),
-       coalesce((SELECT setting::int8 FROM pg_catalog.pg_settings WHERE name = 'idle_replication_slot_timeout'), 0),
-       coalesce((SELECT setting::int8 FROM pg_catalog.pg_settings WHERE name = 'old_snapshot_threshold'), -1),
+       (SELECT setting::int8 FROM settings WHERE name = 'max_slot_wal_keep_size'),
+       coalesce((SELECT setting::int8 FROM settings WHERE name = 'idle_replication_slot_timeout'), 0),
+       coalesce((SELECT setting::int8 FROM settings WHERE name = 'old_snapshot_threshold'), -1),
        pg_catalog.current_setting('effective_wal_level', true) IS NOT NULL
 FROM pg_catalog.pg_roles r WHERE r.rolname = current_user";
 
-/// Checks the server. `databases` is the number of slots that a backup needs. Also returns the
-/// server's identity, if a replication connection was tried and worked.
+/// Checks the server's settings. `databases` is the number of slots that a backup needs.
 pub(super) async fn look(
-    env: &Env,
-    dsn: &Dsn,
     session: &Session,
     databases: usize,
     request: &Request,
-) -> Result<(Vec<Finding>, Option<SystemIdentity>), Fault> {
+) -> Result<Vec<Finding>, Fault> {
     let provider = Provider::find(session).await?;
     let facts = FACTS.replace("$CLIENTS", CLIENTS);
     let row = session.query_one(&facts, &[]).await?;
@@ -79,6 +77,17 @@ pub(super) async fn look(
     room(&row, provider, databases, &mut findings);
     connections(&row, request, &mut findings);
     limits(&row, &mut findings);
+    Ok(findings)
+}
+
+/// Adds what is found by trying a replication connection, and by looking at transactions and slots.
+/// Returns the server's identity, if that connection was tried and worked.
+pub(super) async fn look_further(
+    env: &Env,
+    dsn: &Dsn,
+    session: &Session,
+    findings: &mut Vec<Finding>,
+) -> Result<Option<SystemIdentity>, Fault> {
     // If nothing else prevents log mode, try a replication connection, because poolers and proxies
     // may block it.
     let mut identity = None;
@@ -95,7 +104,7 @@ pub(super) async fn look(
     }
     findings.extend(transactions(session).await?);
     findings.extend(idle_slots(session).await?);
-    Ok((findings, identity))
+    Ok(identity)
 }
 
 async fn try_replication(env: &Env, dsn: &Dsn) -> Result<SystemIdentity, Fault> {

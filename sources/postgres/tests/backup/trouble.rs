@@ -4,8 +4,8 @@ use holdfast_env::Env;
 use holdfast_env_testing::MemoryDisk;
 use holdfast_postgres::hold::HoldNames;
 use holdfast_postgres::layout::{Handling, Lsn};
-use holdfast_postgres::member::PostgresMember;
 use holdfast_postgres::member::catalog::Content;
+use holdfast_postgres::member::{Limits, PostgresMember};
 use holdfast_postgres::replication::{LogStream, ReplicationSession};
 use holdfast_postgres::session::{Purpose, Session};
 use holdfast_postgres::tuple::{Field, Tuple};
@@ -15,6 +15,7 @@ use holdfast_types::{ErrorCode, Target};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::store::SharedLayer;
 use crate::support::{Job, limits};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, i FROM generate_series(1, 100) i";
@@ -44,7 +45,7 @@ async fn a_slot_that_is_lost_before_the_end_fails_the_backup() {
     let backup = job.backup(false);
     let relations = job.member.begin(&backup).await.expect("begun");
     job.member.release(job.hold).await.expect("released");
-    let layer = crate::store::SharedLayer::default();
+    let layer = SharedLayer::default();
     let fault = job
         .settle_all(&backup, &relations, &layer)
         .await
@@ -114,6 +115,28 @@ async fn another_server_and_no_log() {
     let fault = plain.run(false).await.expect_err("no incremental");
     assert_eq!(fault.code, ErrorCode::ChainRule, "{fault}");
     plain.member.release(plain.hold).await.expect("released");
+}
+
+/// Neither snapshot mode nor a backup of small tables has a hold that would reveal the change.
+#[tokio::test]
+async fn a_backup_without_a_hold_does_not_end_on_another_server() {
+    for level in ["logical", "replica"] {
+        let [first, mut second] = [(); 2].map(|()| {
+            let options = Options::of(Version::V15).set("wal_level", level);
+            let server: &'static Server = Box::leak(Box::new(Server::start(options)));
+            // The database has the same name and OID on both.
+            server.psql("postgres", "CREATE DATABASE moved");
+            server.psql("moved", "CREATE TABLE small (id int PRIMARY KEY)");
+            Job::over(server, &server.dsn("moved"), "moved", 14, Limits::default())
+        });
+        let mut backup = first.backup(false);
+        backup.keeps_hold = false;
+        let relations = first.member.begin(&backup).await.expect("a plan");
+        let layer = SharedLayer::default();
+        let settled = second.settle_all(&backup, &relations, &layer).await;
+        let fault = settled.expect_err("another server");
+        assert!(fault.message.contains("not the same server"), "{fault}");
+    }
 }
 
 /// Snapshot mode uses a single snapshot. The parts of a large table are read in parallel with each

@@ -53,20 +53,27 @@ impl SettleContext<'_> {
         }
     }
 
+    /// Checks that the member's address was not changed after the backup began.
+    pub(super) fn check_server(&self, system_id: u64) -> Result<(), Fault> {
+        if system_id == self.plan.system_id {
+            return Ok(());
+        }
+        Err(Fault::new(
+            ErrorCode::FailedPrecondition,
+            "the member is not the same server as when the backup started",
+        )
+        .hint("take the backup again"))
+    }
+
     /// Checks that every change since the start is still available.
     pub(super) async fn check(&self) -> Result<(), Fault> {
         self.check_database().await?;
         let Some(log) = &self.plan.log else {
-            let now = system_id(self.member, &self.dsn, &self.session, self.plan).await?;
-            if now == self.plan.system_id {
-                return Ok(());
-            }
-            // The member's address was changed after the backup began.
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                "the member is not the same server as when the backup started",
-            )
-            .hint("take the backup again"));
+            return match self.plan.is_exact {
+                // The snapshot will show its server.
+                true => Ok(()),
+                false => self.check_server(system(&self.session).await?.0),
+            };
         };
         let now = self.identity().await?;
         let then = SystemIdentity {
