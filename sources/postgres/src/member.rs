@@ -251,7 +251,7 @@ impl PostgresMember {
 
     /// Returns an idle session in a database, or opens a new one.
     async fn pooled(&self, database: &str, purpose: Purpose) -> Result<Session, Fault> {
-        match self.idle.take(database, purpose) {
+        match self.idle.take(database, purpose).await {
             Some(session) => Ok(session),
             None => {
                 let dsn = self.dsn.with_database(database);

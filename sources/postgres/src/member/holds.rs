@@ -88,8 +88,11 @@ pub(super) async fn advance(
 pub(super) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(), Fault> {
     let is_unplaced = member.unplaced.remove(hold);
     // An idle session may be with a former primary, which only matters if there is a slot.
-    let idle = is_unplaced.then(|| member.idle.take(&member.dsn.database, Purpose::Control));
-    let session = match idle.flatten() {
+    let idle = match is_unplaced {
+        true => (member.idle.take(&member.dsn.database, Purpose::Control)).await,
+        false => None,
+    };
+    let session = match idle {
         Some(session) => session,
         None => any_database(member).await?,
     };

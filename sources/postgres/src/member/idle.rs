@@ -13,6 +13,9 @@ use crate::session::{Purpose, Session};
 /// sessions to leave.
 const KEPT: Duration = Duration::from_secs(1);
 
+/// The time after which an idle session that does not answer is replaced.
+const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+
 /// A session that waits for reuse.
 #[derive(Debug)]
 struct IdleSession {
@@ -37,8 +40,19 @@ impl IdleSessions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the most recently used session for this database and purpose, if there is one.
-    pub(super) fn take(&self, database: &str, purpose: Purpose) -> Option<Session> {
+    /// Takes an idle session for this database and purpose, if there is one that still works. The
+    /// server may have restarted since its last use.
+    pub(super) async fn take(&self, database: &str, purpose: Purpose) -> Option<Session> {
+        loop {
+            let session = self.take_newest(database, purpose)?;
+            let answer = tokio::time::timeout(ANSWER_DEADLINE, session.execute("")).await;
+            if matches!(answer, Ok(Ok(()))) {
+                return Some(session);
+            }
+        }
+    }
+
+    fn take_newest(&self, database: &str, purpose: Purpose) -> Option<Session> {
         let mut state = self.lock();
         state.idle.retain(|idle| !idle.session.is_spoilt());
         let mut idle = state.idle.iter();
