@@ -84,7 +84,7 @@ pub(crate) async fn check_with(
     let databases = choose(databases(session).await?, request)?;
     // This runs alone, because it counts the open sessions.
     let mut of_server = server::look(session, databases.len(), request).await?;
-    let activity = server::look_further(env, dsn, session, &mut of_server);
+    let identity = async { Ok(server::try_replication(env, dsn, &mut of_server).await) };
     let shared = pooler::look(env, dsn, session, reuse);
     let mut checks = Vec::new();
     for database in &databases {
@@ -93,7 +93,7 @@ pub(crate) async fn check_with(
     let checks = stream::iter(checks)
         .buffered(CONCURRENT_DATABASE_CHECKS)
         .try_collect();
-    let (identity, mut findings, reports) = try_join!(activity, shared, checks)?;
+    let (identity, mut findings, reports) = try_join!(identity, shared, checks)?;
     findings.extend(of_server);
     let mut report = Report {
         version: session.info().version,

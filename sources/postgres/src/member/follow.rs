@@ -106,7 +106,7 @@ async fn check_database(session: &Session, database: Oid) -> Result<(), Fault> {
 }
 
 /// How far a read of the log got.
-struct Reach {
+struct ReadEnd {
     /// The server's time before the end was chosen.
     now: Timestamp,
     is_behind: bool,
@@ -115,12 +115,12 @@ struct Reach {
 }
 
 impl Follower {
-    /// Reads the log up to its current end or for one step, and waits until its commits are visible.
+    /// Reads the log to its current end, or for one step. Waits until those commits are visible.
     async fn read_log(
         &mut self,
         sink: &mut dyn LogSink,
         read: &mut RoundSummary,
-    ) -> Result<Reach, Fault> {
+    ) -> Result<ReadEnd, Fault> {
         let session = &self.session;
         // Read the clock first, so that every commit acknowledged by then precedes the end.
         let now = clock(session).await?;
@@ -136,7 +136,7 @@ impl Follower {
         Box::pin(reading).await?;
         self.position = end;
         let remaining = wait_for_logged(session, open, &read.open_committed).await?;
-        Ok(Reach {
+        Ok(ReadEnd {
             now,
             is_behind: end < server_end,
             visible_before: self.writers.visible_before(&remaining),

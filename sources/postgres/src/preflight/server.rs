@@ -40,7 +40,7 @@ SELECT pg_catalog.current_setting('wal_level'),
        pg_catalog.current_setting('effective_wal_level', true) IS NOT NULL
 FROM pg_catalog.pg_roles r WHERE r.rolname = current_user";
 
-/// Checks the server's settings. `databases` is the number of slots that a backup needs.
+/// Checks the server. `databases` is the number of slots that a backup needs.
 pub(super) async fn look(
     session: &Session,
     databases: usize,
@@ -77,39 +77,34 @@ pub(super) async fn look(
     room(&row, provider, databases, &mut findings);
     connections(&row, request, &mut findings);
     limits(&row, &mut findings);
+    findings.extend(transactions(session).await?);
+    findings.extend(idle_slots(session).await?);
     Ok(findings)
 }
 
-/// Adds what is found by trying a replication connection, and by looking at transactions and slots.
-/// Returns the server's identity, if that connection was tried and worked.
-pub(super) async fn look_further(
+/// Tries a replication connection unless `findings` already prevent log mode, because poolers and
+/// proxies may block it. Returns the server's identity if it works, and adds a finding if not.
+pub(super) async fn try_replication(
     env: &Env,
     dsn: &Dsn,
-    session: &Session,
     findings: &mut Vec<Finding>,
-) -> Result<Option<SystemIdentity>, Fault> {
-    // If nothing else prevents log mode, try a replication connection, because poolers and proxies
-    // may block it.
-    let mut identity = None;
-    if findings.iter().all(|it| it.severity < Severity::NoLog) {
-        match try_replication(env, dsn).await {
-            Ok(found) => identity = Some(found),
-            Err(fault) => {
-                let mend = "connect to the server directly: a pooler or proxy might not forward the replication protocol";
-                let finding =
-                    Finding::new(Severity::NoLog, "replication connection", fault.message);
-                findings.push(finding.mend(mend));
-            }
+) -> Option<SystemIdentity> {
+    if findings.iter().any(|it| it.severity >= Severity::NoLog) {
+        return None;
+    }
+    let identifying = async {
+        let mut session = ReplicationSession::connect(env, dsn).await?;
+        session.identify().await
+    };
+    match identifying.await {
+        Ok(identity) => Some(identity),
+        Err(fault) => {
+            let mend = "connect to the server directly: a pooler or proxy might not forward the replication protocol";
+            let finding = Finding::new(Severity::NoLog, "replication connection", fault.message);
+            findings.push(finding.mend(mend));
+            None
         }
     }
-    findings.extend(transactions(session).await?);
-    findings.extend(idle_slots(session).await?);
-    Ok(identity)
-}
-
-async fn try_replication(env: &Env, dsn: &Dsn) -> Result<SystemIdentity, Fault> {
-    let mut session = ReplicationSession::connect(env, dsn).await?;
-    session.identify().await
 }
 
 fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
