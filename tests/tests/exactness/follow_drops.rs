@@ -1,8 +1,6 @@
 //! A dropped table comes back from the collected log, up to its last change.
 
-use holdfast_postgres_testing::Server;
 use holdfast_tests::eventually;
-use std::process::Command;
 
 use crate::follow::clock;
 use crate::follow_scene::{ORDERS, Scene};
@@ -62,30 +60,6 @@ async fn assert_restores_the_last_order(mut scene: Scene) {
     assert_eq!(scene.server.psql(&copy, next), "5");
 }
 
-/// A suspended process of a server. It continues when this is dropped.
-struct FrozenBackend(String);
-
-impl FrozenBackend {
-    /// Waits until a query returns a process id, and suspends that process.
-    async fn find(server: &Server, sql: &str) -> Self {
-        let found = || async { Some(server.psql("postgres", sql)).filter(|pid| !pid.is_empty()) };
-        let frozen = Self(eventually(sql, found).await);
-        assert!(frozen.signal("-STOP"));
-        frozen
-    }
-
-    fn signal(&self, signal: &str) -> bool {
-        let status = Command::new("kill").args([signal, &self.0]).status();
-        status.is_ok_and(|status| status.success())
-    }
-}
-
-impl Drop for FrozenBackend {
-    fn drop(&mut self) {
-        self.signal("-CONT");
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_table_comes_back_with_its_last_change() {
     let scene = with_described_orders().await;
@@ -96,12 +70,7 @@ async fn a_dropped_table_comes_back_with_its_last_change() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_and_a_drop_between_the_end_of_a_round_and_its_description_lose_nothing() {
     let scene = with_described_orders().await;
-    let sender = FrozenBackend::find(scene.server, "SELECT pid FROM pg_stat_replication").await;
-    // This is the last query between choosing the end and waiting for the WAL sender.
-    let waiting = "SELECT pid FROM pg_stat_activity WHERE state = 'idle'
-        AND query LIKE '%synchronous_standby_names%' AND state_change < now() - interval '300 ms'";
-    let control = FrozenBackend::find(scene.server, waiting).await;
-    drop(sender);
+    let control = scene.stall_round().await;
     insert_and_drop(&scene).await;
     drop(control);
     assert_restores_the_last_order(scene).await;

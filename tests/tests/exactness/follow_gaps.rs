@@ -108,13 +108,13 @@ async fn a_sequence_is_never_behind_the_restore_point() {
     let copy = scene.restore(time, &[]).await.expect("a restore");
     assert_eq!(scene.server.psql(&copy, next), "5");
 
-    // The time and the restart most likely share a segment.
+    // The round that finds the restart ends before the time.
+    let stalled = scene.stall_round().await;
     let time = clock(scene.server);
-    scene.run("TRUNCATE orders RESTART IDENTITY").await;
-    match scene.restore(time, &[]).await {
-        Ok(copy) => assert_eq!(scene.server.psql(&copy, next), "5"),
-        Err(fault) => assert!(fault.message.contains("orders_id_seq ("), "{fault:?}"),
-    }
+    (scene.server).psql(&scene.database, "TRUNCATE orders RESTART IDENTITY");
+    drop(stalled);
+    scene.followed.reach(time).await;
+    scene.refusal(time, &[], "orders_id_seq").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

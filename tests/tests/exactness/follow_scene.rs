@@ -4,6 +4,7 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::eventually;
 use holdfast_types::{Millis, Timestamp};
+use std::process::Command;
 
 use crate::follow::{FollowedWorld, clock};
 use crate::trouble::is_over;
@@ -90,6 +91,17 @@ impl Scene {
         fault
     }
 
+    /// Stops the follower between a round's end and its description, until the result is dropped.
+    pub(crate) async fn stall_round(&self) -> FrozenBackend {
+        let sender = FrozenBackend::find(self.server, "SELECT pid FROM pg_stat_replication").await;
+        // This is the last query between choosing the end and waiting for the WAL sender.
+        let waiting = "SELECT pid FROM pg_stat_activity WHERE state = 'idle'
+            AND query LIKE '%synchronous_standby_names%' AND state_change < now() - interval '300 ms'";
+        let control = FrozenBackend::find(self.server, waiting).await;
+        drop(sender);
+        control
+    }
+
     /// Waits for the incremental that the follower starts, and returns its description.
     pub(crate) async fn automatic_layer(&self) -> String {
         let client = self.followed.world.cluster.client();
@@ -101,5 +113,29 @@ impl Scene {
             Some(layer.description)
         })
         .await
+    }
+}
+
+/// A suspended process of a server. It continues when this is dropped.
+pub(crate) struct FrozenBackend(String);
+
+impl FrozenBackend {
+    /// Waits until a query returns a process id, and suspends that process.
+    async fn find(server: &Server, sql: &str) -> Self {
+        let found = || async { Some(server.psql("postgres", sql)).filter(|pid| !pid.is_empty()) };
+        let frozen = Self(eventually(sql, found).await);
+        assert!(frozen.signal("-STOP"));
+        frozen
+    }
+
+    fn signal(&self, signal: &str) -> bool {
+        let status = Command::new("kill").args([signal, &self.0]).status();
+        status.is_ok_and(|status| status.success())
+    }
+}
+
+impl Drop for FrozenBackend {
+    fn drop(&mut self) {
+        self.signal("-CONT");
     }
 }

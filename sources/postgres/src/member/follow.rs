@@ -170,7 +170,7 @@ impl LogFollower for Follower {
         };
         let (session, changes) = (&self.session, &mut self.feed.last_changes);
         let base = &self.base.catalog;
-        let ending = (self.observer).end_round(session, base, reach.visible_before, &changes.times);
+        let ending = (self.observer).end_round(session, base, &reach, &changes.times);
         let observation = Box::pin(ending).await?;
         let relations = &self.observer.description().schema.relations;
         changes.end_round(|table| relations.contains_key(&table));

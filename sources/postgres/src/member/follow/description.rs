@@ -67,7 +67,7 @@ pub(in crate::member) struct Details {
     /// The snapshot includes every commit before this position. It may precede the segment's end.
     pub(in crate::member) visible_before: Lsn,
     /// The sequences whose values differ from [`Description::sequences`]. `None` means that the
-    /// value could not be read, or that the sequence was set back during the segment.
+    /// value could not be read, or that the sequence may have been set back during the segment.
     pub(in crate::member) sequences: BTreeMap<Oid, Option<SequenceState>>,
     /// The tables that were dropped during the segment, if the follower has seen them change.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

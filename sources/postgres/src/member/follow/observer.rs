@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use holdfast_types::{Fault, Globals as Scope, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::ReadEnd;
 use super::description::{
     Description, Details, DroppedTable, RelationState, SchemaState, SequenceState, VERSION,
 };
@@ -12,7 +13,7 @@ use crate::catalog;
 use crate::globals::Globals;
 use crate::hold::HoldNames;
 use crate::identifier::qualified;
-use crate::layout::{Lsn, Oid};
+use crate::layout::Oid;
 use crate::member::catalog::{DatabaseCatalog, to_json};
 use crate::member::definition_marks::{self, DefinitionMark, ObjectKey};
 use crate::member::stamps;
@@ -67,6 +68,8 @@ pub(super) struct Observer {
     is_descending: BTreeMap<Oid, bool>,
     /// The last value that was read of each.
     last_values: BTreeMap<Oid, SequenceState>,
+    /// The sequences that were set back, perhaps after the time that the log has reached.
+    restarted: BTreeSet<Oid>,
     /// Whether the description has changed in this round.
     is_new: bool,
     /// The tables that have left the description in this round, as it had them.
@@ -90,6 +93,7 @@ impl Observer {
             sequences: Vec::new(),
             is_descending: BTreeMap::new(),
             last_values: BTreeMap::new(),
+            restarted: BTreeSet::new(),
             is_new: true,
             lost: BTreeMap::new(),
         }
@@ -138,7 +142,7 @@ impl Observer {
         &mut self,
         session: &Session,
         base: &DatabaseCatalog,
-        visible_before: Lsn,
+        end: &ReadEnd,
         changed: &BTreeMap<Oid, Timestamp>,
     ) -> Result<Observation, Fault> {
         let is_new = std::mem::take(&mut self.is_new);
@@ -152,7 +156,7 @@ impl Observer {
             Some((oid, table))
         });
         let mut values = read_sequences(session, &self.sequences).await?;
-        let has_restart = self.remove_restarted(&mut values);
+        let has_restart = self.remove_restarted(&mut values, end);
         if is_new {
             self.description.sequences.clone_from(&values);
             self.description.schema.names = names(session, &self.description.schema, base).await;
@@ -166,7 +170,7 @@ impl Observer {
         let is_unchanged = !is_new && !has_restart && sequences == self.details.sequences;
         self.details = Details {
             snapshot: std::mem::take(&mut self.details.snapshot),
-            visible_before,
+            visible_before: end.visible_before,
             sequences,
             dropped: dropped.collect(),
         };
@@ -178,16 +182,29 @@ impl Observer {
         })
     }
 
-    /// Removes the sequences that were set back since the previous round, because their values may
-    /// be behind the rows at a point in this one. Returns whether there were any.
-    fn remove_restarted(&mut self, values: &mut BTreeMap<Oid, SequenceState>) -> bool {
-        let count = values.len();
-        values.retain(|oid, now| {
+    /// Removes the sequences that were set back, because their values may be behind the rows at a
+    /// point in this round. Returns whether there were any.
+    ///
+    /// Values are read after a round's end. So a restart also affects the following rounds, up to
+    /// the first that reaches the end of the server's log.
+    fn remove_restarted(
+        &mut self,
+        values: &mut BTreeMap<Oid, SequenceState>,
+        end: &ReadEnd,
+    ) -> bool {
+        let earlier = match end.is_behind {
+            true => BTreeSet::new(),
+            false => std::mem::take(&mut self.restarted),
+        };
+        for (oid, now) in values.iter() {
             let is_descending = self.is_descending.get(oid) == Some(&true);
             let before = self.last_values.insert(*oid, *now);
-            before.is_none_or(|before| !is_behind(*now, before, is_descending))
-        });
-        values.len() < count
+            if before.is_some_and(|before| is_behind(*now, before, is_descending)) {
+                self.restarted.insert(*oid);
+            }
+        }
+        values.retain(|oid, _| !earlier.contains(oid) && !self.restarted.contains(oid));
+        !earlier.is_empty() || !self.restarted.is_empty()
     }
 
     /// Rereads the definitions if a system catalog was written. Returns the previous ones if they
