@@ -374,7 +374,8 @@ async fn a_commit_between_its_record_and_its_visibility_is_waited_for() {
         while let Some(waiting) = told.recv().await {
             match waiting {
                 HoldWait::ForVisibility(list) => return (true, list),
-                HoldWait::ForWriters(list) if list.iter().any(|it| it.pid == Some(pid)) => {
+                // A report from before the second commit names both transactions.
+                HoldWait::ForWriters(list) if list.len() == 1 && list[0].pid == Some(pid) => {
                     return (false, list);
                 }
                 HoldWait::ForWriters(_) => {}
