@@ -72,8 +72,8 @@ pub async fn check(env: &Env, dsn: &Dsn, request: &Request) -> Result<Report, Fa
     check_with(env, dsn, &session, request, &drop).await
 }
 
-/// Like [`check`], over an open session. `reuse` receives each session that the check no longer
-/// needs.
+/// Like [`check`], over an open session. `reuse` receives the sessions that the check opens, after
+/// their use.
 pub(crate) async fn check_with(
     env: &Env,
     dsn: &Dsn,
