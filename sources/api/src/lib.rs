@@ -20,7 +20,7 @@ pub use follow::{LogFollower, LogReader, LogRound, LogSink, LoggedFollow};
 pub use holdfast_types::SettledDatabase;
 pub use logged::{
     LayerReader, LayerWriter, LoadProgress, LoggedBackup, LoggedCompaction, LoggedRelation,
-    LoggedRestore, LoggedSource, PLANNED_BYTES, TupleBlock, TupleWriter,
+    LoggedRestore, LoggedSource, NumberedRows, PLANNED_BYTES, TupleBlock, TupleWriter,
 };
 pub use notes::{Note, Notes};
 pub use row::{Change, Row, RowBatch};

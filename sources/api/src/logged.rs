@@ -27,7 +27,7 @@ use crate::check::{HoldStatus, MemberCheck};
 use crate::definition::ObjectDefinition;
 use crate::follow::{LogFollower, LogReader, LoggedFollow};
 use crate::notes::Notes;
-use crate::row::RowBatch;
+use crate::row::{Change, Row, RowBatch};
 use crate::steps::Steps;
 
 /// A backup of one member.
@@ -131,6 +131,19 @@ pub trait LayerWriter: TupleWriter {
     /// Batches are appended until [`LayerWriter::end_rows`].
     async fn rows(&mut self, rows: RowBatch) -> Result<(), Fault>;
 
+    /// Like [`LayerWriter::rows`], but cheaper for many short rows.
+    async fn numbered_rows(&mut self, rows: Vec<NumberedRows>) -> Result<(), Fault> {
+        let mut batch = RowBatch::new();
+        for numbered in &rows {
+            batch.extend(numbered.iter().map(|(key, value)| Row {
+                key: Bytes::copy_from_slice(&key),
+                position: numbered.position,
+                change: Change::Put(numbered.block.bytes.slice_ref(value)),
+            }));
+        }
+        self.rows(batch).await
+    }
+
     /// Ends the object of row versions. Returns its name, or `None` if it would be empty.
     async fn end_rows(&mut self) -> Result<Option<String>, Fault>;
 
@@ -154,6 +167,35 @@ pub struct TupleBlock {
     pub bytes: Bytes,
     /// The byte range of each row.
     pub rows: Vec<Range<usize>>,
+}
+
+/// Rows that have no keys of their own. A row's key is `group` and then its number (u32 BE each).
+#[derive(Debug, Clone)]
+pub struct NumberedRows {
+    /// The first half of all keys.
+    pub group: u32,
+    /// The number of the first row. The others follow it.
+    pub first: u32,
+    /// The position of all rows.
+    pub position: Position,
+    /// The values.
+    pub block: TupleBlock,
+}
+
+impl NumberedRows {
+    /// Returns each row's key and value.
+    pub fn iter(&self) -> impl Iterator<Item = ([u8; 8], &[u8])> {
+        let first = u64::from(self.group) << 32 | u64::from(self.first);
+        let values = self.block.rows.iter();
+        let values = values.map(|range| &self.block.bytes[range.clone()]);
+        (first..).map(u64::to_be_bytes).zip(values)
+    }
+
+    /// Returns the size of the keys and values, in bytes.
+    #[must_use]
+    pub fn logical_len(&self) -> usize {
+        self.block.bytes.len() + size_of::<u64>() * self.block.rows.len()
+    }
 }
 
 /// Reads one member's part of a chain's layers, oldest first.

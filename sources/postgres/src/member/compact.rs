@@ -22,8 +22,7 @@ use super::lineage::{Base, LayerCatalog, Lineage, broken, read_all};
 use super::read::RowWriter;
 use super::rows::{read_final_row, relation_of};
 use super::scratch_dirs::ScratchDir;
-use super::shared_rows::SharedWriter;
-use crate::copy::rows_of;
+use super::shared_rows::{SharedWriter, block_of};
 use crate::fold::{ChangedKeys, Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op};
 use crate::key::Key;
 use crate::layout::{Layout, Oid};
@@ -259,7 +258,8 @@ impl LayerMerge<'_> {
                 bytes += small_bytes;
                 if small_bytes > 0 {
                     let columns = made.layout.columns.len();
-                    let rows = rows_in(&small, columns)?;
+                    let rows = small.into_iter().map(|bytes| block_of(bytes, columns));
+                    let rows = rows.collect::<Result<_, Fault>>()?;
                     let object = shared.relation(made.layout.oid, rows, layer_writer).await?;
                     entry.content = Content::Shared { object };
                 }
@@ -409,17 +409,6 @@ fn untouched(
         }
     }
     Ok(kept.freeze())
-}
-
-/// Splits blocks into individual rows.
-fn rows_in(blocks: &[Bytes], columns: usize) -> Result<Vec<Bytes>, Fault> {
-    let mut rows = Vec::new();
-    for block in blocks {
-        for row in rows_of(block, columns) {
-            rows.push(block.slice_ref(row?));
-        }
-    }
-    Ok(rows)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

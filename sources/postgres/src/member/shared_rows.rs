@@ -4,23 +4,21 @@
 //! A row's key is its relation's OID and its index in the relation (u32 BE each). Its value is the
 //! row in `COPY` format. All rows of a relation are in one object, and relations are sorted by OID.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use futures::StreamExt;
+use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
-use holdfast_source::{Change, LayerReader, LayerWriter, Row, RowBatch, TupleBlock};
+use futures::{StreamExt, TryStreamExt};
+use holdfast_source::{Change, LayerReader, LayerWriter, NumberedRows, Row, RowBatch, TupleBlock};
 use holdfast_types::{ErrorCode, Fault, Position};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::catalog::last_before;
 use super::rows::{relation_of, relation_range};
+use crate::copy::rows_of;
 use crate::layout::{Lsn, Oid};
 
 /// The size of one batch of rows, in bytes.
 const BLOCK: usize = 1 << 20;
-
-/// The length of a key, in bytes.
-const KEY: usize = 8;
 
 /// Writes shared objects.
 pub(super) struct SharedWriter {
@@ -29,7 +27,7 @@ pub(super) struct SharedWriter {
     /// The names of the finished objects. The current object comes after them.
     names: Vec<String>,
     last: Option<Oid>,
-    batch: RowBatch,
+    batch: Vec<NumberedRows>,
     batch_bytes: usize,
     object_bytes: u64,
 }
@@ -43,7 +41,7 @@ impl SharedWriter {
             position: last_before(end),
             names,
             last: None,
-            batch: RowBatch::new(),
+            batch: Vec::new(),
             batch_bytes: 0,
             object_bytes: 0,
         }
@@ -53,32 +51,32 @@ impl SharedWriter {
     pub(super) async fn relation(
         &mut self,
         relation: Oid,
-        rows: Vec<Bytes>,
+        blocks: Vec<TupleBlock>,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<usize, Fault> {
         if self.object_bytes >= self.part_size || self.last.is_some_and(|last| last >= relation) {
             self.end_object(layer_writer).await?;
         }
         self.last = Some(relation);
-        // The keys share one allocation.
-        let mut keys = BytesMut::with_capacity(KEY * rows.len());
-        for (number, row) in rows.into_iter().enumerate() {
-            let number = u32::try_from(number).map_err(|_| {
+        let mut next = 0u32;
+        for block in blocks {
+            let count = u32::try_from(block.rows.len()).ok();
+            let end = count.and_then(|count| next.checked_add(count));
+            let end = end.ok_or_else(|| {
                 Fault::new(
                     ErrorCode::Internal,
                     "a small relation has more than 2^32 rows",
                 )
             })?;
-            keys.put_u32(relation.0);
-            keys.put_u32(number);
-            let row = Row {
-                key: keys.split().freeze(),
+            let rows = NumberedRows {
+                group: relation.0,
+                first: std::mem::replace(&mut next, end),
                 position: self.position,
-                change: Change::Put(row),
+                block,
             };
-            self.batch_bytes += row.logical_len();
-            self.object_bytes += row.logical_len() as u64;
-            self.batch.push(row);
+            self.batch_bytes += rows.logical_len();
+            self.object_bytes += rows.logical_len() as u64;
+            self.batch.push(rows);
             if self.batch_bytes >= BLOCK {
                 self.pass_on(layer_writer).await?;
             }
@@ -97,9 +95,10 @@ impl SharedWriter {
 
     async fn pass_on(&mut self, layer_writer: &mut dyn LayerWriter) -> Result<(), Fault> {
         self.batch_bytes = 0;
-        match self.batch.is_empty() {
+        let batch = std::mem::take(&mut self.batch);
+        match batch.is_empty() {
             true => Ok(()),
-            false => layer_writer.rows(std::mem::take(&mut self.batch)).await,
+            false => layer_writer.numbered_rows(batch).await,
         }
     }
 
@@ -111,6 +110,18 @@ impl SharedWriter {
         (self.object_bytes, self.last) = (0, None);
         Ok(())
     }
+}
+
+/// Finds the bounds of the rows in `bytes`, which have `columns` columns.
+pub(super) fn block_of(bytes: Bytes, columns: usize) -> Result<TupleBlock, Fault> {
+    let mut end = 0;
+    let rows = rows_of(&bytes, columns).map(|row| {
+        let start = end;
+        end += row?.len();
+        Ok(start..end)
+    });
+    let rows = rows.collect::<Result<_, Fault>>()?;
+    Ok(TupleBlock { bytes, rows })
 }
 
 /// Streams a relation's rows from a shared object, in the form of a tuple object's blocks.
@@ -133,22 +144,24 @@ fn block(batch: &[Row]) -> Result<TupleBlock, Fault> {
     Ok(gathered.into_block())
 }
 
-/// Groups rows by relation. They must be sorted by relation.
-pub(super) fn divide(rows: &[Row]) -> Result<BTreeMap<Oid, TupleBlock>, Fault> {
-    let mut relations = BTreeMap::new();
-    let mut rest = rows;
-    while let Some(first) = rest.first() {
-        let relation = relation_of(first)?;
-        let mut gathered = RowBuffer::default();
-        while let Some((row, others)) = rest.split_first()
-            && relation_of(row)? == relation
-        {
-            gathered.push(row)?;
-            rest = others;
+/// Joins the rows of each relation into one block.
+pub(super) async fn divide(
+    mut batches: BoxStream<'_, Result<RowBatch, Fault>>,
+) -> Result<BTreeMap<Oid, TupleBlock>, Fault> {
+    let mut relations: Vec<(Oid, RowBuffer)> = Vec::new();
+    while let Some(batch) = batches.try_next().await? {
+        for row in batch {
+            let relation = relation_of(&row)?;
+            if relations.last().is_none_or(|(last, _)| *last != relation) {
+                relations.push((relation, RowBuffer::default()));
+            }
+            if let Some((_, gathered)) = relations.last_mut() {
+                gathered.push(&row)?;
+            }
         }
-        relations.insert(relation, gathered.into_block());
     }
-    Ok(relations)
+    let blocks = relations.into_iter();
+    Ok(blocks.map(|(oid, rows)| (oid, rows.into_block())).collect())
 }
 
 /// Rows that wait to be written.

@@ -3,10 +3,12 @@
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use holdfast_env::Env;
+use holdfast_source::TupleBlock;
 use holdfast_types::{ErrorCode, Fault, RowSum};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::shared_rows::block_of;
 use super::throttle::MemberThrottle;
 use crate::copy::{CopyBlocks, rows_of};
 use crate::fingerprint::RowForms;
@@ -53,7 +55,8 @@ enum GroupBlocks {
 /// The rows of a relation.
 #[derive(Default)]
 pub(super) struct RelationRows {
-    pub(super) rows: Vec<Bytes>,
+    /// The rows, in blocks that are not empty.
+    pub(super) blocks: Vec<TupleBlock>,
     pub(super) sum: RowSum,
 }
 
@@ -190,21 +193,21 @@ fn split_by_relation(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<Rela
         .map(|_| RelationRows::default())
         .collect();
     let mut key = Vec::new();
+    let known = group.relations.iter().zip(&group.forms).zip(&mut relations);
     match answer {
         GroupBlocks::Together(blocks) => {
+            let mut buffers = vec![BytesMut::new(); group.relations.len()];
             for block in blocks {
-                divide(block, group, &mut relations, &mut key)?;
+                divide(block, group, &mut buffers)?;
+            }
+            for (buffer, ((layout, forms), relation)) in buffers.into_iter().zip(known) {
+                relation.push(buffer.freeze(), layout, forms, &mut key)?;
             }
         }
         GroupBlocks::Apart(all) => {
-            let known = group.relations.iter().zip(&group.forms);
-            for ((blocks, (layout, forms)), relation) in all.iter().zip(known).zip(&mut relations) {
+            for (blocks, ((layout, forms), relation)) in all.iter().zip(known) {
                 for block in blocks {
-                    for row in rows_of(block, layout.columns.len()) {
-                        let row = block.slice_ref(row?);
-                        forms.add_checked(&mut relation.sum, &row, &mut key)?;
-                        relation.rows.push(row);
-                    }
+                    relation.push(block.clone(), layout, forms, &mut key)?;
                 }
             }
         }
@@ -212,20 +215,34 @@ fn split_by_relation(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<Rela
     Ok(relations)
 }
 
-/// Distributes the rows of a combined block to their relations.
-fn divide(
-    block: &Bytes,
-    group: &ReadGroup,
-    relations: &mut [RelationRows],
-    key: &mut Vec<u8>,
-) -> Result<(), Fault> {
+impl RelationRows {
+    /// Adds a block of rows. `key` is a reusable buffer.
+    fn push(
+        &mut self,
+        bytes: Bytes,
+        layout: &Layout,
+        forms: &RowForms,
+        key: &mut Vec<u8>,
+    ) -> Result<(), Fault> {
+        let block = block_of(bytes, layout.columns.len())?;
+        for range in &block.rows {
+            forms.add_checked(&mut self.sum, &block.bytes[range.clone()], key)?;
+        }
+        if !block.rows.is_empty() {
+            self.blocks.push(block);
+        }
+        Ok(())
+    }
+}
+
+/// Distributes the rows of a combined block to the buffers of their relations.
+fn divide(block: &Bytes, group: &ReadGroup, buffers: &mut [BytesMut]) -> Result<(), Fault> {
     let malformed = || {
         Fault::new(
             ErrorCode::Corrupted,
             "the result for several relations does not match their columns",
         )
     };
-    let mut rows = BytesMut::with_capacity(block.len());
     for row in rows_of(block, 2) {
         let mut fields = fields_of(row?);
         let (Some(Field::Value(place)), Some(Field::Value(value))) = (fields.next(), fields.next())
@@ -234,13 +251,9 @@ fn divide(
         };
         let place: [u8; 4] = place.try_into().map_err(|_| malformed())?;
         let place = u32::from_be_bytes(place) as usize;
-        let known = group.relations.get(place).zip(group.forms.get(place));
-        let ((layout, forms), relation) =
-            known.zip(relations.get_mut(place)).ok_or_else(malformed)?;
-        composite_row(value, layout, &mut rows).ok_or_else(malformed)?;
-        let row = rows.split().freeze();
-        forms.add_checked(&mut relation.sum, &row, key)?;
-        relation.rows.push(row);
+        let known = group.relations.get(place).zip(buffers.get_mut(place));
+        let (layout, buffer) = known.ok_or_else(malformed)?;
+        composite_row(value, layout, buffer).ok_or_else(malformed)?;
     }
     Ok(())
 }

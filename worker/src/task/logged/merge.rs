@@ -112,9 +112,14 @@ impl ObjectMerge {
             let Some(entry) = self.next().await? else {
                 break;
             };
-            let row = into_row(entry);
-            length += row.logical_len() as u64;
-            rows.push(row);
+            let known = rows.len();
+            rows.push(into_row(entry));
+            // A single run is already in order.
+            if let [run] = self.runs.as_mut_slice() {
+                rows.extend(run.entries.drain(..).map(into_row));
+            }
+            let added = rows.iter().skip(known);
+            length += added.map(|row| row.logical_len() as u64).sum::<u64>();
         }
         Ok(rows)
     }

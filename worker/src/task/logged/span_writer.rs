@@ -5,7 +5,7 @@ use bytes::Bytes;
 use holdfast_collection::CollectionStore;
 use holdfast_format::{CatalogFile, SpanFileOptions, SpanFileWriter};
 use holdfast_proto::SpanWork;
-use holdfast_source::{Change, LayerWriter, Notes, Row, RowBatch, TupleWriter};
+use holdfast_source::{Change, LayerWriter, Notes, NumberedRows, Row, RowBatch, TupleWriter};
 use holdfast_types::{
     BackupSpec, ByteCount, Fault, HeldRows, KeyRange, MissingObjects, ObjectKind, ObjectRef,
     Relation, RowCount, SettledDatabase,
@@ -128,16 +128,33 @@ impl SpanWriter {
         }
     }
 
-    async fn add_rows(&mut self, rows: RowBatch) -> Result<(), Fault> {
-        let draft = match &mut self.rows {
+    /// Returns the object of row versions, for `length` more bytes of keys and values.
+    fn draft(&mut self, length: usize) -> Result<&mut ObjectDraft<SpanFileWriter>, Fault> {
+        self.objects.context().activity.read(length as u64);
+        Ok(match &mut self.rows {
             Some(draft) => draft,
             none => {
                 let writer = SpanFileWriter::new(SpanFileOptions::default())?;
                 none.insert(ObjectDraft::new(self.objects.env(), writer))
             }
+        })
+    }
+
+    async fn add_numbered_rows(&mut self, rows: Vec<NumberedRows>) -> Result<(), Fault> {
+        let draft = self.draft(rows.iter().map(NumberedRows::logical_len).sum())?;
+        let packing = move |writer: &mut SpanFileWriter| {
+            for numbered in rows {
+                for (key, value) in numbered.iter() {
+                    writer.push_row(&key, numbered.position, Some(value))?;
+                }
+            }
+            Ok(writer.take())
         };
-        let length: usize = rows.iter().map(Row::logical_len).sum();
-        self.objects.context().activity.read(length as u64);
+        draft.begin(packing).await
+    }
+
+    async fn add_rows(&mut self, rows: RowBatch) -> Result<(), Fault> {
+        let draft = self.draft(rows.iter().map(Row::logical_len).sum())?;
         let packing = move |writer: &mut SpanFileWriter| {
             for row in rows {
                 let value = match &row.change {
@@ -224,6 +241,12 @@ impl LayerWriter for SpanWriter {
     async fn rows(&mut self, rows: RowBatch) -> Result<(), Fault> {
         self.checkpoints.enter()?;
         let outcome = self.add_rows(rows).await;
+        self.checkpoints.leave(outcome)
+    }
+
+    async fn numbered_rows(&mut self, rows: Vec<NumberedRows>) -> Result<(), Fault> {
+        self.checkpoints.enter()?;
+        let outcome = self.add_numbered_rows(rows).await;
         self.checkpoints.leave(outcome)
     }
 

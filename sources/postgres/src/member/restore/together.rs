@@ -5,7 +5,6 @@
 //! BE).
 
 use bytes::Bytes;
-use futures::TryStreamExt;
 use holdfast_source::{LayerReader, LoadProgress, LoggedRelation, LoggedRestore, TupleBlock};
 use holdfast_types::{
     ByteCount, Fault, KeyRange, Position, Relation, RelationId, RowCount, RowSum, TableName,
@@ -359,12 +358,8 @@ impl GroupLoader<'_> {
                 end: relation_range(*last).end,
             };
             let object = std::slice::from_ref(&run.object);
-            let mut rows = self.layer_reader.rows(run.layer, object, range);
-            let mut all = Vec::new();
-            while let Some(batch) = rows.try_next().await? {
-                all.extend(batch);
-            }
-            let mut tables = shared_rows::divide(&all)?;
+            let rows = self.layer_reader.rows(run.layer, object, range);
+            let mut tables = shared_rows::divide(rows).await?;
             tables.retain(|oid, _| run.tables.contains(oid));
             found.append(&mut tables);
         }

@@ -10,7 +10,9 @@
 //! An application may truncate a relation several times a second, which removes its rows from the
 //! snapshot. Settling is then repeated under a newer snapshot, and reads such relations first.
 
-use futures::{StreamExt, stream};
+use futures::channel::mpsc;
+use futures::future::try_join;
+use futures::{FutureExt, StreamExt, stream};
 use holdfast_source::LayerWriter;
 use holdfast_types::{Fault, RowSum};
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,43 +111,49 @@ impl SmallCopies {
         let groups = groups(relations, &expressive, size);
         let more = settling.member.throttle.idle_streams(MORE_AT_ONCE);
         let snapshot = held.id()?;
-        let mut reading = stream::iter(groups)
+        let reading = stream::iter(groups)
             .map(|group| read_group(settling, snapshot, Arc::new(group)))
             .buffered(1 + more.len());
         let part_size = settling.backup.part_size.0;
         let objects = std::mem::take(&mut self.objects);
         let mut writer = SharedWriter::new(held.lsn(), part_size, objects);
-        while let Some((group, read)) = reading.next().await {
-            let GroupRows { rows, unmoved } = match read {
-                Ok(read) => read,
-                Err(fault) => {
-                    tracing::debug!(%fault, "small relations are read one by one");
-                    continue;
-                }
-            };
-            for (layout, RelationRows { rows, sum }) in group.relations.iter().zip(rows) {
-                if !unmoved.contains(&layout.oid) {
-                    let layout = Arc::clone(layout);
-                    let bytes = size(&layout);
-                    let restless = SmallRelation { layout, bytes };
-                    (settling.restless()).insert(restless.layout.oid, restless);
-                    continue;
-                }
-                let object = match rows.is_empty() {
-                    true => None,
-                    false => Some(writer.relation(layout.oid, rows, layer_writer).await?),
+        // Keep reading while a group is written.
+        let (sender, mut groups) = mpsc::channel(0);
+        let reading = reading.map(Ok).forward(sender).map(Ok);
+        let writing = async {
+            while let Some((group, read)) = groups.next().await {
+                let GroupRows { rows, unmoved } = match read {
+                    Ok(read) => read,
+                    Err(fault) => {
+                        tracing::debug!(%fault, "small relations are read one by one");
+                        continue;
+                    }
                 };
-                self.bytes += sum.bytes.0;
-                let copy = SmallCopy {
-                    layout: Arc::clone(layout),
-                    object,
-                    sum,
-                };
-                self.unchecked.insert(layout.oid, copy);
-                steps.ended(&layout.name, size(layout));
+                for (layout, RelationRows { blocks, sum }) in group.relations.iter().zip(rows) {
+                    if !unmoved.contains(&layout.oid) {
+                        let layout = Arc::clone(layout);
+                        let bytes = size(&layout);
+                        let restless = SmallRelation { layout, bytes };
+                        (settling.restless()).insert(restless.layout.oid, restless);
+                        continue;
+                    }
+                    let object = match blocks.is_empty() {
+                        true => None,
+                        false => Some(writer.relation(layout.oid, blocks, layer_writer).await?),
+                    };
+                    self.bytes += sum.bytes.0;
+                    let copy = SmallCopy {
+                        layout: Arc::clone(layout),
+                        object,
+                        sum,
+                    };
+                    self.unchecked.insert(layout.oid, copy);
+                    steps.ended(&layout.name, size(layout));
+                }
             }
-        }
-        drop(reading);
+            Ok::<_, Fault>(())
+        };
+        let (_, ()) = try_join(reading, writing).await?;
         self.objects = writer.finish(layer_writer).await?;
         Ok(())
     }
