@@ -160,17 +160,17 @@ impl LogFollower for Follower {
 
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
         let (mut read, mut reads) = (RoundSummary::default(), 0);
-        let reach = loop {
-            let reach = Box::pin(self.read_log(sink, &mut read)).await?;
+        let read_end = loop {
+            let read_end = Box::pin(self.read_log(sink, &mut read)).await?;
             let has_lost_table = Box::pin(self.observer.describe(&self.session)).await?;
             reads += 1;
-            if !has_lost_table || reach.is_behind || reads == MAX_READS {
-                break reach;
+            if !has_lost_table || read_end.is_behind || reads == MAX_READS {
+                break read_end;
             }
         };
         let (session, changes) = (&self.session, &mut self.feed.last_changes);
         let base = &self.base.catalog;
-        let ending = (self.observer).end_round(session, base, &reach, &changes.times);
+        let ending = (self.observer).end_round(session, base, &read_end, &changes.times);
         let observation = Box::pin(ending).await?;
         let relations = &self.observer.description().schema.relations;
         changes.end_round(|table| relations.contains_key(&table));
@@ -188,12 +188,12 @@ impl LogFollower for Follower {
             && !awaited::is_awaited(session).await?;
         let round = LogRound {
             end: self.position.0,
-            until: match reach.is_behind {
+            until: match read_end.is_behind {
                 // An earlier time ends before one of these commits.
                 true => Timestamp::from_micros(read.latest.as_micros().saturating_sub(1)),
-                false => reach.now,
+                false => read_end.now,
             },
-            is_behind: reach.is_behind,
+            is_behind: read_end.is_behind,
             is_quiet,
             description: observation.description,
             details: observation.details,
