@@ -133,6 +133,15 @@ impl Session {
         Ok(session)
     }
 
+    /// Undoes the changes to this session's role, settings, temporary tables and advisory locks,
+    /// and pins it for `purpose`. It must be outside a transaction.
+    pub(crate) async fn reset(&mut self, purpose: Purpose) -> Result<(), Fault> {
+        const RESET: &str = "RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; DISCARD TEMP; \
+             SELECT pg_catalog.pg_advisory_unlock_all()";
+        self.execute(RESET).await?;
+        pinned::pin(self, purpose).await
+    }
+
     /// Returns the properties of the server and the session.
     #[must_use]
     pub fn info(&self) -> &ServerInfo {

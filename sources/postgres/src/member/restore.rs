@@ -108,6 +108,21 @@ impl Destination {
         }
     }
 
+    async fn data_session(&self) -> Result<Session, Fault> {
+        match self {
+            Self::New(database) => database.data_session().await,
+            Self::Existing(tables) => tables.data_session().await,
+        }
+    }
+
+    /// Keeps a session that wrote no rows for a later phase, unless an application uses its
+    /// database.
+    fn pass_on(&self, session: Session) {
+        if let Self::New(database) = self {
+            database.pass_on(session);
+        }
+    }
+
     async fn put_checks_off(&self, load: &str) -> Result<bool, Fault> {
         match self {
             Self::New(database) => database.put_checks_off(load).await,
@@ -202,6 +217,16 @@ impl Restorer {
         restore: &LoggedRestore,
         selected: &SelectedDatabase,
     ) -> Result<Destination, Fault> {
+        self.destination_over(restore, selected, None).await
+    }
+
+    /// Like [`destination`](Self::destination), for a caller that may have a maintenance session.
+    async fn destination_over(
+        &self,
+        restore: &LoggedRestore,
+        selected: &SelectedDatabase,
+        maintenance: Option<&Session>,
+    ) -> Result<Destination, Fault> {
         let hidden = RestoreName::new(restore.job, selected.number);
         let facts = selected.newest()?.catalog.facts.clone();
         let (target, name) = (self.target.clone(), selected.name.as_str());
@@ -212,10 +237,8 @@ impl Restorer {
         }
         Ok(match &selected.into {
             TargetDatabase::New(_) => {
-                let look = || Box::pin(self.is_in_place(restore, selected));
-                let in_place = selected.in_place.get_or_try_init(look);
                 let new = DatabaseRestore::new(target, &hidden, facts, name);
-                if *in_place.await? {
+                if self.is_in_place(restore, selected, maintenance).await? {
                     return Ok(Destination::New(new.in_place()));
                 }
                 Destination::New(match begin::spare_name(restore, name) {

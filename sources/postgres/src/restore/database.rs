@@ -12,7 +12,7 @@ use super::work_database::WorkDatabase;
 use crate::globals::DatabaseFacts;
 use crate::identifier::{literal, quote};
 use crate::schema::{Plan, application_path, text};
-use crate::session::Session;
+use crate::session::{Purpose, Session};
 use crate::text_row::{ask, run};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ impl DatabaseRestore {
                 search_path: Some(application_path(&facts)),
                 settings: facts.common_settings(),
                 test_mark: hidden.test_mark(),
-                spare_session: Arc::default(),
+                spare_sessions: Arc::default(),
             },
             facts,
             name,
@@ -88,29 +88,33 @@ impl DatabaseRestore {
     }
 
     /// Creates the empty hidden database, in the source's tablespace if the target has one of that
-    /// name. With `owners`, its objects are assigned to their owners.
+    /// name. With `owners`, its objects are assigned to their owners. It opens a
+    /// [maintenance](Target::maintenance) session, unless it is given one.
     ///
     /// # Errors
     /// `AlreadyExists` if a non-empty database has the final name, or a server error.
-    pub async fn create(&self, owners: bool) -> Result<(), Fault> {
-        let session = self.work_db.target.maintenance().await?;
+    pub async fn create(&self, maintenance: Option<Session>, owners: bool) -> Result<(), Fault> {
+        let session = &match maintenance {
+            Some(session) => session,
+            None => self.work_db.target.maintenance().await?,
+        };
         if self.is_in_place() {
-            self.occupy(&session).await?;
+            self.occupy(session).await?;
             return self.work_db.marks.create(&self.work_db.open().await?).await;
         }
         if self.is_test() {
             let target = &self.work_db.target;
-            target.check_test_mark(&session, self.hidden()).await?;
+            target.check_test_mark(session, self.hidden()).await?;
         } else {
-            self.free_name(&session).await?;
+            self.free_name(session).await?;
         }
         if !self
             .work_db
             .target
-            .has_database(&session, self.hidden())
+            .has_database(session, self.hidden())
             .await?
         {
-            let tablespaces = usable_tablespaces(&session).await?;
+            let tablespaces = usable_tablespaces(session).await?;
             let tablespace = Some(self.facts.tablespace.as_str())
                 .filter(|name| *name != "pg_default" && tablespaces.contains(*name));
             let major = session.info().major();
@@ -119,15 +123,15 @@ impl DatabaseRestore {
                 sql += &format!(" CONNECTION LIMIT = {mark}");
             }
             let context = format!("cannot create database {}", self.name.escape_debug());
-            run(&session, &context, &sql).await?;
+            run(session, &context, &sql).await?;
         }
         let closed = format!(
             "REVOKE ALL ON DATABASE {} FROM PUBLIC",
             quote(self.hidden())
         );
-        run(&session, "cannot close the hidden database", &closed).await?;
+        run(session, "cannot close the hidden database", &closed).await?;
         if owners && !session.info().superuser {
-            self.give_to_owner(&session).await?;
+            self.give_to_owner(session).await?;
         }
         let inside = self.work_db.open().await?;
         self.work_db.marks.create(&inside).await?;
@@ -215,6 +219,16 @@ impl DatabaseRestore {
         self.work_db.open_as_application().await
     }
 
+    /// Opens a session for reading rows back.
+    pub(crate) async fn data_session(&self) -> Result<Session, Fault> {
+        self.work_db.open_pinned(Purpose::Data).await
+    }
+
+    /// Keeps a session that wrote no rows for a later phase.
+    pub(crate) fn pass_on(&self, session: Session) {
+        self.work_db.pass_on(session);
+    }
+
     /// Defers all checks until the rows are loaded, because one rejected a row of `load`.
     /// Returns whether that load should be tried again.
     ///
@@ -300,6 +314,7 @@ impl DatabaseRestore {
     /// as a problem.
     pub async fn finish(&self, plan: &Plan, progress: &dyn RestoreProgress) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
+        self.work_db.spare_sessions().clear();
         if !self.work_db.marks.exist(&session).await? {
             return Ok(());
         }

@@ -171,7 +171,9 @@ pub(super) async fn run_in_parallel(
                 progress.ended(&step.name, *bytes);
             }
         }
-        work_db.marks.flush(&session, phase).await
+        work_db.marks.flush(&session, phase).await?;
+        work_db.pass_on(session);
+        Ok(())
     });
     let (ended, over) = oneshot::channel();
     let all = async {

@@ -20,7 +20,7 @@ use crate::lock_capacity::explain;
 use crate::member::catalog::{from_json, to_json};
 use crate::schema::{Archive, DumpTool, Lookups, Plan, PlanOptions, application_path};
 use crate::sequences::{self, SequenceValue};
-use crate::session::Session;
+use crate::session::{Purpose, Session};
 use crate::text_row::{ask, run};
 use holdfast_types::{ErrorCode, Fault, RestoreOptions};
 use std::collections::BTreeMap;
@@ -112,7 +112,7 @@ impl TableRestore {
                 search_path: Some(application_path(&facts)),
                 settings: facts.common_settings(),
                 test_mark: None,
-                spare_session: Arc::default(),
+                spare_sessions: Arc::default(),
             },
             hidden,
             facts,
@@ -229,6 +229,11 @@ impl TableRestore {
     /// If the session cannot be opened.
     pub async fn session(&self) -> Result<Session, Fault> {
         self.work_db.open_as_application().await
+    }
+
+    /// Opens a session for reading rows back.
+    pub(crate) async fn data_session(&self) -> Result<Session, Fault> {
+        self.work_db.open_pinned(Purpose::Data).await
     }
 
     /// Defers all check constraints until the rows are loaded, because one rejected a row of

@@ -61,10 +61,14 @@ impl Target {
     /// # Errors
     /// If the session cannot be opened.
     pub async fn session(&self, database: &str) -> Result<Session, Fault> {
-        let dsn = self.dsn.with_database(database);
-        let session = Session::connect(&self.env, &dsn, Purpose::Control).await?;
+        let session = self.connect(database, Purpose::Control).await?;
         run(&session, "cannot set up a session", SETTINGS).await?;
         Ok(session)
+    }
+
+    /// Opens a session that has only the pinned settings.
+    pub(crate) async fn connect(&self, database: &str, purpose: Purpose) -> Result<Session, Fault> {
+        Session::connect(&self.env, &self.dsn.with_database(database), purpose).await
     }
 
     /// Opens a session in a hidden database. It has no lock timeout, because only the restore's own
@@ -77,10 +81,19 @@ impl Target {
         database: &str,
         search_path: Option<&str>,
     ) -> Result<Session, Fault> {
-        let session = self.session(database).await?;
-        run(&session, "cannot set up a session", "SET lock_timeout = 0").await?;
-        Self::apply_search_path(&session, search_path).await?;
+        let session = self.connect(database, Purpose::Control).await?;
+        Self::set_up_hidden(&session, search_path).await?;
         Ok(session)
+    }
+
+    /// Gives a session the settings of a [`hidden_session`](Self::hidden_session).
+    pub(super) async fn set_up_hidden(
+        session: &Session,
+        search_path: Option<&str>,
+    ) -> Result<(), Fault> {
+        let sql = format!("{SETTINGS} SET lock_timeout = 0");
+        run(session, "cannot set up a session", &sql).await?;
+        Self::apply_search_path(session, search_path).await
     }
 
     /// Sets the search path, so that functions resolve names as they did at the source.

@@ -9,7 +9,7 @@ use super::together::{in_groups, shared_lookup};
 use crate::globals::Setting;
 use crate::identifier::literal;
 use crate::schema::{OrderedStep, Step};
-use crate::session::Session;
+use crate::session::{Purpose, Session};
 use crate::text_row::{ask, run};
 use holdfast_types::{Fault, ScratchMark};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,8 +35,8 @@ pub(super) struct WorkDatabase {
     pub(super) settings: Vec<Setting>,
     /// The mark, if this is a scratch database of a restore test.
     pub(super) test_mark: Option<ScratchMark>,
-    /// The session that the previous phase left for the next one.
-    pub(super) spare_session: Arc<Mutex<Option<Session>>>,
+    /// The sessions that earlier phases left for later ones.
+    pub(super) spare_sessions: Arc<Mutex<Vec<Session>>>,
 }
 
 /// Properties of a table before its indexes are built.
@@ -51,39 +51,50 @@ pub(super) struct TableFacts {
 impl WorkDatabase {
     /// Opens a session for definitions, whose names are all qualified.
     pub(super) async fn open(&self) -> Result<Session, Fault> {
-        let spare = self.spare_session().take();
-        if let Some(session) = spare.filter(|session| !session.is_spoilt()) {
-            return Ok(session);
-        }
-        if self.name.is_some() {
-            self.target.hidden_session(&self.database, None).await
-        } else {
-            self.target.session(&self.database).await
-        }
-    }
-
-    /// Keeps a session from [`open`](Self::open) for a phase that follows at once. A new session
-    /// costs more than a whole phase of a small database. No session is kept in an application's
-    /// database.
-    pub(super) fn pass_on(&self, session: Session) {
-        if self.name.is_some() && !session.may_be_in_transaction() {
-            *self.spare_session() = Some(session);
-        }
-    }
-
-    fn spare_session(&self) -> MutexGuard<'_, Option<Session>> {
-        (self.spare_session.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.open_under(None).await
     }
 
     /// Opens a session for statements that run application functions.
     pub(super) async fn open_as_application(&self) -> Result<Session, Fault> {
-        let path = self.search_path.as_deref();
-        if self.name.is_some() {
-            return self.target.hidden_session(&self.database, path).await;
+        self.open_under(self.search_path.as_deref()).await
+    }
+
+    async fn open_under(&self, search_path: Option<&str>) -> Result<Session, Fault> {
+        if self.name.is_none() {
+            let session = self.target.session(&self.database).await?;
+            Target::apply_search_path(&session, search_path).await?;
+            return Ok(session);
         }
-        let session = self.target.session(&self.database).await?;
-        Target::apply_search_path(&session, path).await?;
+        let session = self.open_pinned(Purpose::Control).await?;
+        Target::set_up_hidden(&session, search_path).await?;
         Ok(session)
+    }
+
+    /// Returns a session that has only the pinned settings: a spare one that still works, or else a
+    /// new one.
+    pub(super) async fn open_pinned(&self, purpose: Purpose) -> Result<Session, Fault> {
+        let next_spare = || self.spare_sessions().pop();
+        while let Some(mut session) = next_spare() {
+            if session.reset(purpose).await.is_ok() {
+                return Ok(session);
+            }
+        }
+        self.target.connect(&self.database, purpose).await
+    }
+
+    /// Keeps a session for a later phase. A new session costs more than a whole phase of a small
+    /// database. No session is kept in an application's database.
+    ///
+    /// A session that wrote rows must be closed instead. The server may delay its counts of rows
+    /// until then, and would add them to those that `ANALYZE` finds.
+    pub(super) fn pass_on(&self, session: Session) {
+        if self.name.is_some() && !session.may_be_in_transaction() {
+            self.spare_sessions().push(session);
+        }
+    }
+
+    pub(super) fn spare_sessions(&self) -> MutexGuard<'_, Vec<Session>> {
+        (self.spare_sessions.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens a session for computing derived data, such as materialised views. It applies those

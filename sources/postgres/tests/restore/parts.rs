@@ -20,7 +20,7 @@ async fn scene(job: u64) -> (&'static Server, DatabaseRestore, Table) {
     let mut backup = Backup::take(server, &database).await;
     let name = RestoreName::new(JobId(job), 0);
     let restore = DatabaseRestore::new(target(server), &name, backup.facts.clone(), "never");
-    restore.create(true).await.expect("created");
+    restore.create(None, true).await.expect("created");
     server.psql(restore.hidden(), "CREATE TABLE t (a integer, r regclass)");
     let table = backup.tables.pop().expect("one table");
     (server, restore, table)

@@ -315,7 +315,7 @@ pub(crate) async fn run_with(
     watch: &Watch,
 ) -> Result<(), Fault> {
     let plan = Plan::of(&backup.archive, options);
-    restore.create(options.owners).await?;
+    restore.create(None, options.owners).await?;
     watch.tick();
     restore.before(&plan, watch).await?;
     watch.tick();

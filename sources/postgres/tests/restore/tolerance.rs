@@ -252,7 +252,7 @@ async fn a_restore_takes_the_place_of_an_empty_database_and_of_no_other() {
     // A database that appears during the restore is equally safe.
     let late = format!("{empty}_late");
     let restore = restore_of(server, &backup, 608, &late);
-    restore.create(true).await.expect("made");
+    restore.create(None, true).await.expect("made");
     server.psql("postgres", &format!("CREATE DATABASE {late}"));
     server.psql(&late, "CREATE TABLE theirs ()");
     let fault = run(&backup, &restore, &watch).await.expect_err("taken");
@@ -275,7 +275,7 @@ async fn a_restore_with_a_subscription_can_be_thrown_away() {
     let restore = restore_of(server, &backup, 609, &format!("{database}_again"));
     let watch = Watch::default();
     let plan = holdfast_postgres::schema::Plan::of(&backup.archive, &PlanOptions::default());
-    restore.create(true).await.expect("made");
+    restore.create(None, true).await.expect("made");
     restore.before(&plan, &watch).await.expect("definitions");
     let limits = crate::support::INDEX_LIMITS;
     restore
@@ -291,4 +291,24 @@ async fn a_restore_with_a_subscription_can_be_thrown_away() {
         &database,
         "ALTER SUBSCRIPTION listens SET (slot_name = NONE); DROP SUBSCRIPTION listens",
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reused_session_keeps_no_setting_of_an_earlier_phase() {
+    let server = Server::shared();
+    let database = server.create_database("reused");
+    // Building the index changes one setting, and the restore changes the other for that.
+    server.psql(
+        &database,
+        "CREATE FUNCTION leaky(n integer) RETURNS integer IMMUTABLE LANGUAGE plpgsql
+           AS $$ BEGIN PERFORM set_config('work_mem', '77MB', false); RETURN n; END $$;
+         CREATE TABLE t AS SELECT 1 AS n;
+         CREATE MATERIALIZED VIEW seen AS
+           SELECT current_setting('work_mem'), current_setting('maintenance_work_mem') AS other;
+         CREATE INDEX ON t (leaky(n))",
+    );
+    let (restored, messages) = again(server, &database, 671).await;
+    assert_eq!(messages, Vec::<String>::new());
+    let seen = "SELECT * FROM seen";
+    assert_eq!(server.psql(&restored, seen), server.psql(&database, seen));
 }

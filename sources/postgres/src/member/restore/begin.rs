@@ -57,7 +57,8 @@ impl Restorer {
         make_globals(&maintenance, plan.globals, &restore.notes).await?;
         // Check again, because creating the backup's tablespaces may have failed.
         let tablespaces = usable_tablespaces(&maintenance).await?;
-        drop(maintenance);
+        // Only the first database uses this session, so that it is not left idle for long.
+        let mut maintenance = Some(maintenance);
         let mut relations = Vec::new();
         for PlannedDatabase {
             selected,
@@ -67,14 +68,15 @@ impl Restorer {
         {
             let reporter = RestoreReporter::of(restore, &selected.name);
             let mut missing = BTreeSet::new();
-            match contents {
-                Contents::Database(new) => {
+            match (contents, maintenance.take()) {
+                (Contents::Database(new), maintenance) => {
                     definitions.options.tablespaces.clone_from(&tablespaces);
-                    new.create(restore.options.owners).await?;
+                    new.create(maintenance, restore.options.owners).await?;
                     new.before(&definitions.steps(), &reporter).await?;
                     missing = absent::look(&new, selected, &reporter).await?;
                 }
-                Contents::Tables(both) => {
+                (Contents::Tables(both), maintenance) => {
+                    drop(maintenance);
                     let (tables, planned) = *both;
                     let tool = self.tool(plan.target.major).await?;
                     tables.prepare(&planned, &tool, &reporter).await?;

@@ -12,7 +12,7 @@ use crate::fingerprint::{RowForms, fingerprint};
 use crate::layout::{Handling, Layout, Oid, WholeReason};
 use crate::member::together::{ReadGroup, groups};
 use crate::restore::{LoadTarget, RestoreProgress, run_on_sessions};
-use crate::session::{Purpose, Session};
+use crate::session::Session;
 use crate::text_row::LONG_DEADLINE;
 
 /// The maximum size of a table that is read back and checksummed, in bytes. For larger tables, the
@@ -38,19 +38,14 @@ impl Restorer {
         loaded: &Sums,
         reporter: &RestoreReporter,
     ) -> Result<(), Fault> {
-        let place = match destination {
-            Destination::New(new) => new.hidden(),
-            Destination::Existing(_) => &database.name,
-        };
-        let dsn = &self.target.dsn().with_database(place);
         let sum_of = |relation: &SelectedRelation| {
             let sum = loaded.get(&relation.layout.oid);
             sum.copied().unwrap_or_default()
         };
-        let session = Session::connect(self.env(), dsn, Purpose::Data).await?;
+        let session = destination.data_session().await?;
         let same = self.same_together(&session, database, &relations, destination, loaded);
         let same = same.await?;
-        drop(session);
+        destination.pass_on(session);
         let (same, mut queue): (Vec<_>, Vec<_>) = relations
             .into_iter()
             .partition(|relation| same.contains(&relation.layout.oid));
@@ -63,7 +58,7 @@ impl Restorer {
             INDEX_LIMITS.sessions,
             largest_first,
             |relations| async move {
-                let session = Session::connect(self.env(), dsn, Purpose::Data).await?;
+                let session = destination.data_session().await?;
                 for relation in relations {
                     let (name, sum) = (relation.layout.display_name(), sum_of(relation));
                     reporter.started(&name);
@@ -71,6 +66,7 @@ impl Restorer {
                     compare_one(&session, &relation.layout, &target, &sum).await?;
                     reporter.ended(&name, sum.bytes.0);
                 }
+                destination.pass_on(session);
                 Ok(())
             },
         )
@@ -120,9 +116,10 @@ impl Restorer {
             if !has_several {
                 return Ok(Vec::new());
             }
-            let dsn = self.target.dsn().with_database(&session.info().database);
-            let second = Box::pin(Session::connect(self.env(), &dsn, Purpose::Data)).await?;
-            Ok::<_, Fault>(self.same_in_groups(&second, &queue, loaded).await)
+            let second = Box::pin(destination.data_session()).await?;
+            let same = self.same_in_groups(&second, &queue, loaded).await;
+            destination.pass_on(second);
+            Ok::<_, Fault>(same)
         };
         let on_first_session = self.same_in_groups(session, &queue, loaded);
         let (first, second) = join(on_first_session, on_second_session).await;

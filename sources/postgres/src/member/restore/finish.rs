@@ -159,8 +159,10 @@ impl Restorer {
         let steps = definitions.steps();
         let is_whole = matches!(database.into, TargetDatabase::New(None));
         if restore.options.reads_rows() {
+            let destination = Destination::New(new.clone());
             sum = self
-                .settle_rows(restore, database, new.marks(), &session, layer_reader)
+                .settle_rows(restore, database, &destination, &session, layer_reader)
+                .boxed()
                 .await?;
             if is_whole {
                 let roles = &target.roles;
@@ -234,8 +236,10 @@ impl Restorer {
         }
         let mut sum = RowSum::default();
         if restore.options.reads_rows() {
+            let destination = Destination::Existing(tables.clone());
             sum = self
-                .settle_rows(restore, database, tables.marks(), &session, layer_reader)
+                .settle_rows(restore, database, &destination, &session, layer_reader)
+                .boxed()
                 .await?;
         }
         if !restore.options.schema_only {
@@ -255,10 +259,11 @@ impl Restorer {
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
-        marks: &crate::restore::Marks,
+        destination: &Destination,
         session: &Session,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
+        let marks = destination.marks();
         let done = marks.with_prefix(session, "part/").await?;
         let absent = absent(marks, session).await?;
         let relations = || {
@@ -313,11 +318,10 @@ impl Restorer {
             let reporter = RestoreReporter::of(restore, &database.name);
             let tables = database.relations.len();
             reporter.phase("comparing the rows", tables, total.bytes.0);
-            let destination = self.destination(restore, database).await?;
             let compared = self.compare_held(
                 database,
                 relations().collect(),
-                &destination,
+                destination,
                 &sums,
                 &reporter,
             );
@@ -360,8 +364,7 @@ impl Restorer {
         if restore.options.schema_only {
             return Ok(total);
         }
-        let dsn = self.target.dsn().with_database(place);
-        let session = Session::connect(self.env(), &dsn, Purpose::Data).await?;
+        let session = self.target.connect(place, Purpose::Data).await?;
         for relation in &database.relations {
             let layout = &relation.layout;
             if is_of_extension(relation)

@@ -6,29 +6,49 @@ use holdfast_types::Fault;
 use super::Restorer;
 use super::selection::SelectedDatabase;
 use crate::restore::{Marks, RestoreName, may_create_databases};
+use crate::session::Session;
 
 impl Restorer {
     /// Whether this restore goes into an existing empty database, because the role may not create
     /// one. Once the restore has begun, the original decision stands, even if the role's privileges
-    /// change.
+    /// change. Without a `maintenance` session, it opens one if it must ask the server.
     pub(super) async fn is_in_place(
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
+        maintenance: Option<&Session>,
+    ) -> Result<bool, Fault> {
+        let known = database.in_place.get_or_try_init(|| {
+            Box::pin(async move {
+                match maintenance {
+                    Some(session) => self.look(restore, database, session).await,
+                    None => {
+                        let session = self.target.maintenance().await?;
+                        self.look(restore, database, &session).await
+                    }
+                }
+            })
+        });
+        known.await.copied()
+    }
+
+    async fn look(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        session: &Session,
     ) -> Result<bool, Fault> {
         let (target, name) = (&self.target, &database.name);
-        let session = target.maintenance().await?;
         let hidden = RestoreName::new(restore.job, database.number);
-        if target.has_database(&session, hidden.database()).await? {
+        if target.has_database(session, hidden.database()).await? {
             return Ok(false);
         }
-        if !may_create_databases(&session).await? {
+        if !may_create_databases(session).await? {
             return Ok(true);
         }
-        if !target.has_database(&session, name).await? {
+        if !target.has_database(session, name).await? {
             return Ok(false);
         }
-        drop(session);
         match target.session(name).await {
             Ok(session) => Marks::of(&hidden).exist(&session).await,
             Err(fault) if fault.is_retryable() => Err(fault),

@@ -142,7 +142,8 @@ impl Restorer {
         target: &TargetFacts,
         maintenance: &Session,
     ) -> Result<(Contents, Vec<Finding>), Fault> {
-        let (contents, mut findings) = match self.destination(restore, selected).await? {
+        let destination = self.destination_over(restore, selected, Some(maintenance));
+        let (contents, mut findings) = match destination.await? {
             Destination::New(new) => {
                 let database = RestoredDatabase {
                     facts: &selected.newest()?.catalog.facts,
