@@ -7,7 +7,6 @@ mod state;
 
 pub(crate) use state::StateDirectory;
 
-use base2histogram::Histogram;
 use holdfast_client::{ControlApi, v1};
 use holdfast_collection::StoreOptions;
 use holdfast_env::{Env, Net};
@@ -75,9 +74,6 @@ impl Nodes {
         directory: &StateDirectory,
         options: LocalOptions,
     ) -> Result<Self, Fault> {
-        // openraft's first histogram builds lookup tables, which takes tens of milliseconds. Build
-        // them while the files below are synced.
-        env.compute.run(Box::new(|| drop(Histogram::<()>::new())));
         // The user owns this process, and can reach every address without it.
         let env = &Env {
             addresses: holdfast_env::AddressPolicy::refusing([]),
