@@ -82,6 +82,14 @@ fn rows() -> impl Strategy<Value = Rows> {
     prop::collection::btree_map((key, wall, logical), value, 0..60)
 }
 
+fn unfinished(entries: &[Entry]) -> SpanFileWriter {
+    let mut writer = SpanFileWriter::new(small(Some(1))).expect("a writer");
+    for entry in entries {
+        writer.push(entry).expect("in order");
+    }
+    writer
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
@@ -109,6 +117,39 @@ proptest! {
                 None => Some((at, at)),
                 Some((low, high)) => Some((at.min(low), at.max(high))),
             }));
+    }
+
+    #[test]
+    fn appended_parts_form_one_file(
+        rows in rows(),
+        cuts in prop::array::uniform3(0..60usize),
+        kind in prop_oneof![Just(PositionKind::Hlc), Just(PositionKind::Lsn)],
+    ) {
+        let entries = entries_of(kind, &rows);
+        let mut cuts = cuts.map(|cut| cut.min(entries.len()));
+        cuts.sort_unstable();
+        let [first, second, third] = cuts;
+        let mut writer = unfinished(&entries[..first]);
+        let mut file = writer.take().to_vec();
+        writer.append(unfinished(&entries[first..second])).expect("in order");
+        writer.append(unfinished(&entries[second..third])).expect("in order");
+        for entry in &entries[third..] {
+            writer.push(entry).expect("in order");
+        }
+        let (rest, summary) = writer.finish().expect("a file");
+        file.extend_from_slice(&rest);
+        let file = Bytes::from(file);
+        prop_assert_eq!(read(&file, KeyRange::all()).expect("sound"), entries.clone());
+        prop_assert_eq!(SpanFileReader::check(&file).expect("sound"), summary);
+
+        if !entries.is_empty() {
+            let repeated = unfinished(&entries).append(unfinished(&entries[entries.len() - 1..]));
+            prop_assert_eq!(repeated.expect_err("out of order").code, ErrorCode::Internal);
+            let mut taken = unfinished(&entries);
+            taken.take();
+            let incomplete = unfinished(&[]).append(taken);
+            prop_assert_eq!(incomplete.expect_err("no header").code, ErrorCode::Internal);
+        }
     }
 
     #[test]

@@ -47,7 +47,7 @@ pub struct SpanFileWriter {
     blocks: u32,
     rows: u64,
     logical: u64,
-    first_key: Bytes,
+    first: Option<(Bytes, Position)>,
     last: Option<(Vec<u8>, Position)>,
     positions: Option<(Position, Position)>,
 }
@@ -81,7 +81,7 @@ impl SpanFileWriter {
             blocks: 0,
             rows: 0,
             logical: 0,
-            first_key: Bytes::new(),
+            first: None,
             last: None,
             positions: None,
         })
@@ -122,6 +122,49 @@ impl SpanFileWriter {
             )));
         }
         let split = split_position(position)?;
+        self.advance(key, position)?;
+        self.rows = self.rows.saturating_add(1);
+        self.logical = self
+            .logical
+            .saturating_add(key.len() as u64)
+            .saturating_add(value_length as u64);
+        self.block.push(key, split, value);
+        if self.block.len() >= self.options.block_size {
+            self.close_block()?;
+        }
+        Ok(())
+    }
+
+    /// Adds the rows of another writer, whose bytes have not been taken. Its blocks are copied, so
+    /// several threads can compress parts of one file.
+    ///
+    /// # Errors
+    /// As [`SpanFileWriter::push`].
+    pub fn append(&mut self, mut part: Self) -> Result<(), Fault> {
+        let (Some((key, position)), Some((oldest, newest))) = (&part.first, part.positions) else {
+            return Ok(());
+        };
+        self.advance(key, *position)?;
+        self.close_block()?;
+        part.close_block()?;
+        let blocks = part.ready.get(part.header.len()..);
+        let blocks = blocks.filter(|_| part.written == part.ready.len() as u64);
+        self.emit(blocks.ok_or_else(|| {
+            let message = "bytes were taken from a span file that is appended to another";
+            Fault::new(ErrorCode::Internal, message)
+        })?);
+        self.index.raw(&part.index.0);
+        self.blocks = self.blocks.saturating_add(part.blocks);
+        self.rows = self.rows.saturating_add(part.rows);
+        self.logical = self.logical.saturating_add(part.logical);
+        self.last = part.last;
+        self.include(oldest);
+        self.include(newest);
+        Ok(())
+    }
+
+    /// Checks that a row version may come next, and makes it the last one.
+    fn advance(&mut self, key: &[u8], position: Position) -> Result<(), Fault> {
         if self.header.is_empty() {
             self.start(position.kind())?;
         } else if position.kind() != self.kind {
@@ -136,7 +179,7 @@ impl SpanFileWriter {
         }
         match &mut self.last {
             None => {
-                self.first_key = Bytes::copy_from_slice(key);
+                self.first = Some((Bytes::copy_from_slice(key), position));
                 self.last = Some((key.to_vec(), position));
             }
             Some((last, at)) => {
@@ -151,20 +194,16 @@ impl SpanFileWriter {
                 *at = position;
             }
         }
+        self.include(position);
+        Ok(())
+    }
+
+    /// Extends the range of positions.
+    fn include(&mut self, position: Position) {
         self.positions = Some(match self.positions {
             None => (position, position),
             Some((oldest, newest)) => (oldest.min(position), newest.max(position)),
         });
-        self.rows = self.rows.saturating_add(1);
-        self.logical = self
-            .logical
-            .saturating_add(key.len() as u64)
-            .saturating_add(value_length as u64);
-        self.block.push(key, split, value);
-        if self.block.len() >= self.options.block_size {
-            self.close_block()?;
-        }
-        Ok(())
     }
 
     /// Takes the finished bytes that have not been taken yet. Empty while a block is filling.
@@ -192,10 +231,9 @@ impl SpanFileWriter {
         if self.header.is_empty() {
             self.start(PositionKind::Hlc)?;
         }
-        if self.block.entries() > 0 {
-            self.close_block()?;
-        }
+        self.close_block()?;
         let footer_offset = self.written;
+        let first_key = self.first.take().map(|(key, _)| key).unwrap_or_default();
         let last_key = self
             .last
             .as_ref()
@@ -210,7 +248,7 @@ impl SpanFileWriter {
             last_key.as_ref().zip(self.positions),
             |encoder, (last, (oldest, newest))| {
                 encoder
-                    .bytes(&self.first_key)
+                    .bytes(&first_key)
                     .bytes(last)
                     .position(oldest)?
                     .position(newest)?;
@@ -226,7 +264,7 @@ impl SpanFileWriter {
             digest: self.hasher.finish(),
             rows: RowCount(self.rows),
             logical: ByteCount(self.logical),
-            keys: last_key.map(|last| (self.first_key.clone(), last)),
+            keys: last_key.map(|last| (first_key, last)),
             positions: self.positions,
         };
         Ok((self.take(), summary))
@@ -248,6 +286,9 @@ impl SpanFileWriter {
     }
 
     fn close_block(&mut self) -> Result<(), Fault> {
+        if self.block.entries() == 0 {
+            return Ok(());
+        }
         let raw_length = self.block.len();
         let compressed = match &mut self.compressor {
             None => None,

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::try_join;
 use holdfast_collection::CollectionStore;
 use holdfast_format::{CatalogFile, SpanFileOptions, SpanFileWriter};
 use holdfast_proto::SpanWork;
@@ -140,17 +141,29 @@ impl SpanWriter {
         })
     }
 
-    async fn add_numbered_rows(&mut self, rows: Vec<NumberedRows>) -> Result<(), Fault> {
-        let draft = self.draft(rows.iter().map(NumberedRows::logical_len).sum())?;
-        let packing = move |writer: &mut SpanFileWriter| {
-            for numbered in rows {
-                for (key, value) in numbered.iter() {
-                    writer.push_row(&key, numbered.position, Some(value))?;
+    /// Compresses the two halves of a batch in parallel, because one thread is slower than the
+    /// source reads.
+    async fn add_numbered_rows(&mut self, mut rows: Vec<NumberedRows>) -> Result<(), Fault> {
+        let length = rows.iter().map(NumberedRows::logical_len).sum();
+        let second = rows.split_off(rows.len() / 2);
+        let pack = |rows: Vec<NumberedRows>| {
+            self.objects.env().blocking(move || {
+                let mut part = SpanFileWriter::new(SpanFileOptions::default())?;
+                for numbered in rows {
+                    for (key, value) in numbered.iter() {
+                        part.push_row(&key, numbered.position, Some(value))?;
+                    }
                 }
-            }
+                Ok::<_, Fault>(part)
+            })
+        };
+        let (first, second) = try_join(pack(rows), pack(second)).await?;
+        let joining = move |writer: &mut SpanFileWriter| {
+            writer.append(first)?;
+            writer.append(second)?;
             Ok(writer.take())
         };
-        draft.begin(packing).await
+        self.draft(length)?.begin(joining).await
     }
 
     async fn add_rows(&mut self, rows: RowBatch) -> Result<(), Fault> {
