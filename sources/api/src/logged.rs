@@ -27,7 +27,7 @@ use crate::check::{HoldStatus, MemberCheck};
 use crate::definition::ObjectDefinition;
 use crate::follow::{LogFollower, LogReader, LoggedFollow};
 use crate::notes::Notes;
-use crate::row::{Change, Row, RowBatch};
+use crate::row::RowBatch;
 use crate::steps::Steps;
 
 /// A backup of one member.
@@ -132,17 +132,7 @@ pub trait LayerWriter: TupleWriter {
     async fn rows(&mut self, rows: RowBatch) -> Result<(), Fault>;
 
     /// Like [`LayerWriter::rows`], but cheaper for many short rows.
-    async fn numbered_rows(&mut self, rows: Vec<NumberedRows>) -> Result<(), Fault> {
-        let mut batch = RowBatch::new();
-        for numbered in &rows {
-            batch.extend(numbered.iter().map(|(key, value)| Row {
-                key: Bytes::copy_from_slice(&key),
-                position: numbered.position,
-                change: Change::Put(numbered.block.bytes.slice_ref(value)),
-            }));
-        }
-        self.rows(batch).await
-    }
+    async fn numbered_rows(&mut self, rows: Vec<NumberedRows>) -> Result<(), Fault>;
 
     /// Ends the object of row versions. Returns its name, or `None` if it would be empty.
     async fn end_rows(&mut self) -> Result<Option<String>, Fault>;

@@ -1,5 +1,8 @@
 //! An in-memory collection, and a driver that calls a source as jobs do.
 
+#[path = "../support_store/numbered.rs"]
+mod numbered;
+
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -10,7 +13,7 @@ use holdfast_postgres::member::catalog::{DatabaseCatalog, relation_id};
 use holdfast_postgres::member::restore::Restorer;
 use holdfast_source::{
     LayerReader, LayerWriter, LoadProgress, LoggedBackup, LoggedCompaction, LoggedRelation,
-    LoggedRestore, LoggedSource, Row, RowBatch, TupleBlock, TupleWriter,
+    LoggedRestore, LoggedSource, NumberedRows, Row, RowBatch, TupleBlock, TupleWriter,
 };
 use holdfast_types::{
     ByteCount, ErrorCode, Fault, HoldId, JobId, KeyRange, Position, Relation, RelationId, RowCount,
@@ -141,6 +144,10 @@ impl LayerWriter for Span<'_> {
     async fn rows(&mut self, rows: RowBatch) -> Result<(), Fault> {
         self.rows.extend(rows);
         Ok(())
+    }
+
+    async fn numbered_rows(&mut self, rows: Vec<NumberedRows>) -> Result<(), Fault> {
+        self.rows(numbered::with_keys(&rows)).await
     }
 
     async fn end_rows(&mut self) -> Result<Option<String>, Fault> {

@@ -1,9 +1,13 @@
 //! In-memory layers, which stand in for a job and a collection.
 
+mod numbered;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
-use holdfast_source::{LayerReader, LayerWriter, Row, RowBatch, TupleBlock, TupleWriter};
+use holdfast_source::{
+    LayerReader, LayerWriter, NumberedRows, Row, RowBatch, TupleBlock, TupleWriter,
+};
 use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, RelationId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -164,6 +168,10 @@ impl LayerWriter for Span {
             self.rows.push(row);
         }
         Ok(())
+    }
+
+    async fn numbered_rows(&mut self, rows: Vec<NumberedRows>) -> Result<(), Fault> {
+        self.rows(numbered::with_keys(&rows)).await
     }
 
     async fn end_rows(&mut self) -> Result<Option<String>, Fault> {
