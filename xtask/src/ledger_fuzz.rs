@@ -22,9 +22,6 @@ pub(crate) struct LedgerFuzzArguments {
     jobs: u64,
 }
 
-/// The number of steps in CI, which takes about a minute on two cores.
-const CI_STEPS: u64 = 1_500_000;
-
 /// The cargo arguments and environment for building the test.
 #[derive(Debug, Clone, Copy)]
 struct Build {
@@ -62,10 +59,10 @@ pub(crate) fn run(arguments: &LedgerFuzzArguments) -> Result<()> {
     play(FAST, arguments)
 }
 
-/// Runs the fuzzer with the CI settings.
-pub(crate) fn run_for_ci(jobs: u64) -> Result<()> {
+/// Runs the fuzzer from the build that CI has made.
+pub(crate) fn run_for_ci(steps: u64, jobs: u64) -> Result<()> {
     let arguments = LedgerFuzzArguments {
-        steps: CI_STEPS,
+        steps,
         seed: 1,
         jobs,
     };
