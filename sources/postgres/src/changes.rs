@@ -11,7 +11,7 @@ mod reader;
 mod translator;
 
 pub use collected::{MessageFilter, begun_by, frame};
-pub use event::{ChangePosition, Event, RowChange, Transaction, Truncation};
+pub use event::{ChangePosition, Event, RowChange, Transaction, Truncation, UnplannedRelation};
 pub(crate) use reader::wait_until_free;
 pub use reader::{
     CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,

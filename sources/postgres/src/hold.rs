@@ -5,7 +5,8 @@
 //! * The publication exists before the slot, because a slot cannot decode changes that were not
 //!   published when they were made.
 //! * The publication lists its relations individually and contains only requested ones, because
-//!   publishing a relation without a replica identity breaks its updates.
+//!   publishing a relation without a replica identity breaks its updates. A partitioned table is
+//!   listed only if its future partitions inherit a primary key.
 //! * A hold is ready when every transaction that committed before the slot's consistent point is
 //!   visible to new snapshots.
 //! * Only [`advance`] and a follower move the slot.

@@ -141,6 +141,55 @@ async fn new_tables_are_never_silently_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_that_lives_within_one_segment_is_noticed() {
+    let mut scene = Scene::new("").await;
+    let mut times = Vec::new();
+    let writer = connect(scene.server, &scene.database).await;
+    for sql in [
+        "CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM (10) TO (20);
+         INSERT INTO events VALUES (5), (15)",
+        "DROP TABLE events_1",
+    ] {
+        writer.batch_execute(sql).await.expect("a commit");
+        let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
+        let micros: i64 = writer.query_one(sql, &[]).await.expect("a time").get(0);
+        times.push(Timestamp::from_micros(micros.unsigned_abs()));
+    }
+    scene.followed.reach(times[1]).await;
+    scene
+        .refusal(times[0], &["events"], "public.events_1")
+        .await;
+    let orders = scene.restore(times[0], &["orders"]).await;
+    orders.expect("it has no partitions");
+
+    // Two segments later, it is certain that the partition is gone.
+    scene.run("INSERT INTO events VALUES (6)").await;
+    let time = scene.run("INSERT INTO events VALUES (7)").await;
+    let copy = scene.restore(time, &["events"]).await.expect("a restore");
+    assert_eq!(scene.server.psql(&copy, "SELECT sum(id) FROM events"), "18");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_that_only_an_earlier_segment_describes_is_noticed() {
+    let mut scene = Scene::new("").await;
+    // This delays the automatic layer.
+    let writer = connect(scene.server, "postgres").await;
+    let begin = "BEGIN; SELECT pg_current_xact_id()";
+    writer.batch_execute(begin).await.expect("a transaction");
+    // The log has none of its rows.
+    let sql = "CREATE TABLE events_1 (id int PRIMARY KEY); INSERT INTO events_1 VALUES (15);
+               ALTER TABLE events ATTACH PARTITION events_1 FOR VALUES FROM (10) TO (20)";
+    scene.run(sql).await;
+    let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8; DROP TABLE events_1";
+    let output = scene.server.psql(&scene.database, sql);
+    let micros = output.lines().next().and_then(|line| line.parse().ok());
+    let time = Timestamp::from_micros(micros.expect("a time"));
+    scene.followed.reach(clock(scene.server)).await;
+    scene.refusal(time, &["events"], "public.events_1").await;
+    writer.batch_execute("COMMIT").await.expect("a commit");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_that_is_emptied_after_the_point_is_not_restored_empty() {
     let mut scene = Scene::new("CREATE MATERIALIZED VIEW totals AS SELECT 1").await;
     let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";

@@ -66,6 +66,21 @@ pub struct Truncation {
     pub restart_identity: bool,
 }
 
+/// A relation that has changes in a window, but no planned layout.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnplannedRelation {
+    /// The relation.
+    pub oid: Oid,
+    /// The schema's name at the first change.
+    pub schema: String,
+    /// The relation's name at the first change.
+    pub name: String,
+    /// The commit of the first change.
+    pub first: Lsn,
+    /// The commit of the last change.
+    pub last: Lsn,
+}
+
 /// One event of the change log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::collected::CollectedMessages;
-use super::{Event, Translator};
+use super::{Event, Translator, UnplannedRelation};
 use crate::copy::CopyRows;
 use crate::exact::parse_lsn;
 use crate::hold;
@@ -253,6 +253,11 @@ impl ChangeStream {
             source: MessageSource::Collection(messages),
             translator: Translator::new(window, layouts),
         }
+    }
+
+    /// See [`Translator::unplanned`].
+    pub fn unplanned(&self) -> impl Iterator<Item = &UnplannedRelation> {
+        self.translator.unplanned()
     }
 
     async fn message(&mut self) -> Result<Option<Bytes>, Fault> {

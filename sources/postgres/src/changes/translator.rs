@@ -4,7 +4,7 @@ use holdfast_types::{ErrorCode, Fault, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::event::{ChangePosition, Event, RowChange, Transaction, Truncation};
+use super::event::{ChangePosition, Event, RowChange, Transaction, Truncation, UnplannedRelation};
 use crate::key::Key;
 use crate::layout::{Layout, Lsn, Oid};
 use crate::pgoutput::{Cell, Message, OldRow, Relation};
@@ -18,7 +18,7 @@ const POSTGRES_EPOCH: i64 = 946_684_800_000_000;
 enum LayoutMatch {
     Planned(Arc<Layout>),
     Reshaped,
-    Unplanned,
+    Unplanned { schema: String, name: String },
 }
 
 /// The stream's current transaction.
@@ -37,13 +37,14 @@ pub struct Translator {
     window: std::ops::Range<Lsn>,
     layouts: BTreeMap<Oid, Arc<Layout>>,
     shapes: BTreeMap<Oid, LayoutMatch>,
+    unplanned: BTreeMap<Oid, UnplannedRelation>,
     open: Option<OpenTransaction>,
     last_commit: Option<Lsn>,
 }
 
 impl Translator {
     /// Creates a translator for the transactions that commit in `window`. Published relations that
-    /// are not in `layouts` are ignored.
+    /// are not in `layouts` have no events.
     #[must_use]
     pub fn new(
         window: std::ops::Range<Lsn>,
@@ -53,6 +54,7 @@ impl Translator {
             window,
             layouts: layouts.into_iter().map(|it| (it.oid, it)).collect(),
             shapes: BTreeMap::new(),
+            unplanned: BTreeMap::new(),
             open: None,
             last_commit: None,
         }
@@ -83,6 +85,11 @@ impl Translator {
     #[must_use]
     pub fn is_between_transactions(&self) -> bool {
         self.open.is_none()
+    }
+
+    /// Returns the relations without a layout that had changes in the window so far.
+    pub fn unplanned(&self) -> impl Iterator<Item = &UnplannedRelation> {
+        self.unplanned.values()
     }
 
     fn begin(&mut self, commit: Lsn, time: i64, xid: u32) -> Result<Option<Event>, Fault> {
@@ -118,7 +125,10 @@ impl Translator {
 
     fn relation(&mut self, relation: &Relation) -> Option<Event> {
         let shape = match self.layouts.get(&relation.oid) {
-            None => LayoutMatch::Unplanned,
+            None => LayoutMatch::Unplanned {
+                schema: String::from_utf8_lossy(&relation.schema).into_owned(),
+                name: String::from_utf8_lossy(&relation.name).into_owned(),
+            },
             Some(layout) if fits(layout, relation) => LayoutMatch::Planned(Arc::clone(layout)),
             Some(_) => LayoutMatch::Reshaped,
         };
@@ -163,12 +173,21 @@ impl Translator {
                     "a change arrived before its relation's description",
                 ));
             }
-            Some(LayoutMatch::Reshaped | LayoutMatch::Unplanned) => return Ok(None),
-            Some(LayoutMatch::Planned(layout)) => layout,
+            Some(LayoutMatch::Planned(layout)) if is_wanted => layout,
+            Some(LayoutMatch::Unplanned { schema, name }) if is_wanted => {
+                let seen = self.unplanned.entry(relation);
+                let seen = seen.or_insert_with(|| UnplannedRelation {
+                    oid: relation,
+                    schema: schema.clone(),
+                    name: name.clone(),
+                    first: position.commit,
+                    last: position.commit,
+                });
+                seen.last = position.commit;
+                return Ok(None);
+            }
+            Some(_) => return Ok(None),
         };
-        if !is_wanted {
-            return Ok(None);
-        }
         let named = |fault: Fault| fault.context(layout.display_name());
         let old_key = old
             .map(|old| tuple(layout, old.cells(), None).and_then(|row| Key::of(&row, &layout.key)))
@@ -423,6 +442,26 @@ mod tests {
         };
         assert_eq!(first.time, Timestamp::from_micros(946_684_801_000_000));
         assert_eq!(events.len(), 2 * 4);
+    }
+
+    #[test]
+    fn a_relation_without_a_layout_is_recorded_with_its_commits_in_the_window() {
+        let mut translator = Translator::new(Lsn(10)..Lsn(20), []);
+        for at in [9, 10, 19, 20] {
+            let row = update(None, [cell("1"), Cell::Null, Cell::Null]);
+            for message in [begin(at), as_planned(), row, commit(at)] {
+                let event = translator.translate(message).expect("in order");
+                assert!(!matches!(event, Some(Event::Row(_))));
+            }
+        }
+        let expected = UnplannedRelation {
+            oid: TABLE,
+            schema: "public".to_owned(),
+            name: "t".to_owned(),
+            first: Lsn(10),
+            last: Lsn(19),
+        };
+        assert_eq!(translator.unplanned().collect::<Vec<_>>(), [&expected]);
     }
 
     #[test]

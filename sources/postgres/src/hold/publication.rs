@@ -1,10 +1,11 @@
-//! The publication of a hold, which lists the keyed relations individually.
+//! The publication of a hold, which lists the keyed relations individually. It also lists their
+//! partitioned parents where that is safe, so that the log shows new partitions.
 
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::identifier::{literal, qualified, quote};
-use crate::layout::{Layout, Oid};
+use crate::layout::{DefinitionReason, Handling, Layout, Oid};
 use crate::session::{Session, name_holders};
 
 /// The number of relations that one statement adds. This keeps its text small and its locks short.
@@ -16,6 +17,13 @@ const MAX_RECORDED_BAD_PAGES: usize = 1000;
 /// The maximum number of attempts to remove a relation that keeps being renamed.
 const MAX_UNPUBLISH_ATTEMPTS: usize = 5;
 
+/// The condition that relation `c` has a usable replica identity. For a partitioned table, only a
+/// primary key counts, because new partitions do not inherit the replica identity.
+const IS_IDENTIFIED: &str = "c.relkind = 'r' AND c.relreplident IN ('f', 'i')
+    OR (c.relkind = 'p' OR c.relreplident = 'd') AND EXISTS (
+        SELECT FROM pg_catalog.pg_index i
+        WHERE i.indrelid = c.oid AND i.indisprimary AND i.indimmediate AND i.indisvalid)";
+
 /// The state of a relation in a publication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublicationState {
@@ -25,8 +33,8 @@ pub struct PublicationState {
     pub schema: String,
     /// The relation's name.
     pub name: String,
-    /// Whether the relation has a usable replica identity. If not, publishing it makes the
-    /// application's updates and deletes fail.
+    /// Whether the relation and all its partitions have a usable replica identity. If not,
+    /// publishing it makes the application's updates and deletes fail.
     pub identified: bool,
     /// Whether a row filter or column list was added, which makes its changes incomplete.
     pub narrowed: bool,
@@ -42,21 +50,19 @@ pub async fn published(
     session: &Session,
     publication: &str,
 ) -> Result<Vec<PublicationState>, Fault> {
-    let rows = session
-        .query(
-            "SELECT c.oid, n.nspname::text, c.relname::text,
-                    c.relreplident IN ('f', 'i') OR (c.relreplident = 'd' AND EXISTS (
-                        SELECT 1 FROM pg_catalog.pg_index i
-                        WHERE i.indrelid = c.oid AND i.indisprimary AND i.indimmediate AND i.indisvalid)),
-                    -- 14 has neither column.
-                    coalesce(pg_catalog.to_jsonb(r) ->> 'prqual', pg_catalog.to_jsonb(r) ->> 'prattrs') IS NOT NULL,
-                    coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true)
-             FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid
-             JOIN pg_catalog.pg_class c ON c.oid = r.prrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-             WHERE p.pubname = $1 ORDER BY c.oid",
-            &[&publication],
-        )
-        .await?;
+    let unidentified = with_ancestors(&format!("c.relkind = 'r' AND NOT ({IS_IDENTIFIED})"));
+    let sql = format!(
+        "{unidentified}
+         SELECT c.oid, n.nspname::text, c.relname::text,
+                ({IS_IDENTIFIED}) AND c.oid NOT IN (SELECT oid FROM tree),
+                -- 14 has neither column.
+                coalesce(pg_catalog.to_jsonb(r) ->> 'prqual', pg_catalog.to_jsonb(r) ->> 'prattrs') IS NOT NULL,
+                coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true)
+         FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid
+         JOIN pg_catalog.pg_class c ON c.oid = r.prrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+         WHERE p.pubname = $1 ORDER BY c.oid"
+    );
+    let rows = session.query(&sql, &[&publication]).await?;
     Ok(rows
         .iter()
         .map(|row| PublicationState {
@@ -68,6 +74,48 @@ pub async fn published(
             reachable: row.get(5),
         })
         .collect())
+}
+
+/// Builds a `WITH` clause that defines `tree`: the partitions `c` that meet `condition`, and their
+/// ancestors.
+fn with_ancestors(condition: &str) -> String {
+    format!(
+        "WITH RECURSIVE tree(oid) AS (
+             SELECT c.oid FROM pg_catalog.pg_class c WHERE c.relispartition AND {condition}
+             UNION SELECT h.inhparent FROM tree JOIN pg_catalog.pg_inherits h ON h.inhrelid = tree.oid)"
+    )
+}
+
+/// Returns the partitioned tables in `layouts` that can be published. That publishes all their
+/// present and future partitions, so the present ones must be `keyed` and the future ones must
+/// inherit a usable key.
+async fn publishable_parents(
+    session: &Session,
+    layouts: &[Layout],
+    keyed: &BTreeSet<Oid>,
+) -> Result<Vec<Oid>, Fault> {
+    let partitioned = Handling::Definition(DefinitionReason::Partitioned);
+    let parents = layouts.iter().filter(|it| it.handling == partitioned);
+    let parents: Vec<u32> = parents.map(|layout| layout.oid.0).collect();
+    if parents.is_empty() {
+        return Ok(Vec::new());
+    }
+    let keyed: Vec<u32> = keyed.iter().map(|oid| oid.0).collect();
+    let others = with_ancestors(
+        "c.relkind IN ('r', 'f') AND c.oid NOT IN (SELECT pg_catalog.unnest($2::pg_catalog.oid[]))",
+    );
+    // From 18, a published table with a generated column in its key cannot be updated.
+    let sql = format!(
+        "{others}
+         SELECT c.oid FROM pg_catalog.pg_class c
+         WHERE c.oid = ANY ($1) AND c.oid NOT IN (SELECT oid FROM tree) AND ({IS_IDENTIFIED})
+           AND pg_catalog.pg_has_role(c.relowner, 'USAGE')
+           AND NOT EXISTS (
+               SELECT FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid
+               WHERE i.indrelid = c.oid AND i.indisprimary AND a.attnum = ANY (i.indkey) AND a.attgenerated <> '')"
+    );
+    let rows = session.query(&sql, &[&parents, &keyed]).await?;
+    Ok(rows.iter().map(|row| Oid(row.get(0))).collect())
 }
 
 /// Makes a publication contain exactly the publishable relations in `layouts`. Creates it if
@@ -104,11 +152,12 @@ pub async fn publish(
         }
     }
     let present = published(session, publication).await?;
-    let to_publish: BTreeSet<Oid> = layouts
+    let mut to_publish: BTreeSet<Oid> = layouts
         .iter()
         .filter(|layout| layout.is_published())
         .map(|layout| layout.oid)
         .collect();
+    to_publish.extend(publishable_parents(session, layouts, &to_publish).await?);
     let (kept, superfluous): (Vec<_>, Vec<_>) = present
         .iter()
         .partition(|state| to_publish.contains(&state.oid) && !state.narrowed);

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use super::definition_marks::DefinitionState;
 use super::left_out::Omissions;
-use crate::changes::ChangePosition;
+use crate::changes::{ChangePosition, UnplannedRelation};
 use crate::expressions::{Expression, join_paths};
 use crate::globals::DatabaseFacts;
 use crate::hold::HoldNames;
@@ -81,6 +81,10 @@ pub struct DatabaseCatalog {
     pub truncations: Vec<(Oid, ChangePosition)>,
     /// With history, the commit times of the window's transactions.
     pub commit_times: Vec<CommitTimes>,
+    /// With history, the relations that have changes in the window but were not tracked at its
+    /// start, such as new partitions. Empty in layers from releases that did not record this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unplanned: Vec<UnplannedRelation>,
     /// The object with the schema archive from pg_dump (`-Fc`).
     pub schema: String,
     /// A digest of everything that determines [`Self::schema`] and the marks in

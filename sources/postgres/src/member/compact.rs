@@ -214,6 +214,7 @@ impl LayerMerge<'_> {
             versions: Vec::new(),
             truncations: Vec::new(),
             commit_times: Vec::new(),
+            unplanned: Vec::new(),
             ..newest.clone()
         })
     }

@@ -28,6 +28,7 @@ mod related_objects;
 mod relation_changes;
 mod reporter;
 mod selection;
+mod short_lived;
 mod skipped_objects;
 mod together;
 mod unknown;
@@ -217,11 +218,11 @@ impl Restorer {
         restore: &LoggedRestore,
         selected: &SelectedDatabase,
     ) -> Result<Destination, Fault> {
-        self.destination_over(restore, selected, None).await
+        self.destination_with_session(restore, selected, None).await
     }
 
     /// Like [`destination`](Self::destination), for a caller that may have a maintenance session.
-    async fn destination_over(
+    async fn destination_with_session(
         &self,
         restore: &LoggedRestore,
         selected: &SelectedDatabase,

@@ -502,6 +502,7 @@ impl SettleContext<'_> {
             versions: Vec::new(),
             truncations: Vec::new(),
             commit_times: Vec::new(),
+            unplanned: Vec::new(),
             schema,
             schema_digest: None,
             globals: String::new(),

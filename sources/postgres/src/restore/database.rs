@@ -94,10 +94,7 @@ impl DatabaseRestore {
     /// # Errors
     /// `AlreadyExists` if a non-empty database has the final name, or a server error.
     pub async fn create(&self, maintenance: Option<Session>, owners: bool) -> Result<(), Fault> {
-        let session = &match maintenance {
-            Some(session) => session,
-            None => self.work_db.target.maintenance().await?,
-        };
+        let session = &self.work_db.target.or_maintenance(maintenance).await?;
         if self.is_in_place() {
             self.occupy(session).await?;
             return self.work_db.marks.create(&self.work_db.open().await?).await;

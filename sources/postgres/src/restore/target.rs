@@ -55,6 +55,14 @@ impl Target {
         Ok(session)
     }
 
+    /// Returns `session`, or opens a [maintenance](Self::maintenance) session if there is none.
+    pub(crate) async fn or_maintenance(&self, session: Option<Session>) -> Result<Session, Fault> {
+        match session {
+            Some(session) => Ok(session),
+            None => self.maintenance().await,
+        }
+    }
+
     /// Opens a session for creating objects and loading rows. It keeps the usual lock timeout,
     /// because an application may be using the database.
     ///

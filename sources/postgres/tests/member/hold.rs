@@ -65,7 +65,7 @@ async fn a_hold_is_placed_moved_on_and_released() {
         .expect("a list");
     let mut tables: Vec<&str> = list.iter().map(|state| state.name.as_str()).collect();
     tables.sort_unstable();
-    assert_eq!(tables, ["base", "keyed", "leaf"]);
+    assert_eq!(tables, ["base", "keyed", "leaf", "parent"]);
     // The application creates a table without a key, and updates all of them.
     server.psql(
         &database,
@@ -483,4 +483,44 @@ async fn a_slot_can_become_a_failover_slot() {
     assert_eq!(failover(), "f");
     session.enable_failover("kept").await.expect("altered");
     assert_eq!(failover(), "t");
+}
+
+/// Publishing a partitioned table also publishes its future partitions, whose updates must work.
+#[tokio::test]
+async fn a_partitioned_table_is_published_only_while_every_partition_gets_a_key() {
+    let server = Server::shared();
+    let database = server.create_database("parents");
+    server.psql(
+        &database,
+        "CREATE TABLE keyed (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE keyed_1 PARTITION OF keyed FOR VALUES IN (1, 2) PARTITION BY LIST (id);
+         CREATE TABLE bare (id int) PARTITION BY LIST (id); CREATE TABLE bare_1 PARTITION OF bare (PRIMARY KEY (id)) FOR VALUES IN (1);
+         ALTER TABLE bare REPLICA IDENTITY FULL;
+         CREATE TABLE mixed (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE mixed_1 PARTITION OF mixed FOR VALUES IN (1);
+         ALTER TABLE mixed_1 REPLICA IDENTITY NOTHING;
+         CREATE TABLE computed (id int, twice int GENERATED ALWAYS AS (id * 2) STORED, PRIMARY KEY (id, twice)) PARTITION BY LIST (id)",
+    );
+    let session = control(server, &database).await;
+    let publication = names("parents").publication;
+    let listed = async || {
+        let states = published(&session, &publication).await.expect("a list");
+        let names = states.into_iter().map(|state| state.name);
+        names.collect::<Vec<_>>()
+    };
+    let layouts = layouts(server, &database).await;
+    let done = publish(&session, &publication, &layouts).await;
+    done.expect("published");
+    assert_eq!(listed().await, ["keyed", "keyed_1", "bare_1"]);
+    server.psql(
+        &database,
+        "CREATE TABLE keyed_2 PARTITION OF keyed_1 FOR VALUES IN (2); UPDATE keyed SET id = 2;
+         CREATE TABLE bare_2 PARTITION OF bare FOR VALUES IN (2); UPDATE bare SET id = 2; UPDATE mixed SET id = 1",
+    );
+
+    server.psql(&database, "ALTER TABLE keyed_2 REPLICA IDENTITY NOTHING");
+    let update = "UPDATE keyed SET id = 2";
+    server.try_psql(&database, update).expect_err("the trap");
+    let out = unpublish_unidentified(&session, &publication).await;
+    out.expect("taken out");
+    assert_eq!(listed().await, ["bare_1"]);
+    server.psql(&database, update);
 }

@@ -135,3 +135,63 @@ async fn a_table_that_lost_a_partition_in_the_layer_is_refused() {
     assert_eq!(refused.code, ErrorCode::NotCovered);
     assert!(refused.message.contains("public.high"), "{refused:?}");
 }
+
+/// The log shows the rows of a partition that is at neither end of the layer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_is_refused_while_it_may_have_had_a_short_lived_partition() {
+    let server = Server::shared();
+    let database = server.create_database("short");
+    let run = |sql: &str| {
+        server.psql(&database, sql);
+        log_end(server)
+    };
+    run("CREATE TABLE p (id integer PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF p FOR VALUES FROM (0) TO (10);
+         CREATE TABLE other (id integer PRIMARY KEY); INSERT INTO p VALUES (1)");
+    let source = member(server, "history4");
+    let mut store = Store::default();
+    let whole = || Target::Databases(vec![database.clone()]);
+    store.backup(&source, 7, whole(), false, |_| {}).await;
+    let before = run("INSERT INTO p VALUES (2)");
+    run(
+        "CREATE TABLE dropped PARTITION OF p FOR VALUES FROM (10) TO (20); INSERT INTO p VALUES (11)",
+    );
+    let during = run(
+        "CREATE TABLE detached PARTITION OF p FOR VALUES FROM (20) TO (30); INSERT INTO p VALUES (21)",
+    );
+    run("DROP TABLE dropped; ALTER TABLE p DETACH PARTITION detached");
+    store.backup(&source, 7, whole(), true, |_| {}).await;
+    source.release(HoldId(7)).await.expect("released");
+    let restore = |job: u64, target: Target, at: Position| LoggedRestore {
+        target,
+        ..renamed(job, &database, &format!("{database}_{job}"), Some(at))
+    };
+    let table = |name: &str| {
+        Target::Tables(vec![TableName {
+            database: database.clone(),
+            table: name.to_owned(),
+        }])
+    };
+
+    for target in [whole(), table("public.p")] {
+        let restore = restore(562, target, during);
+        let refused = restorer(server).begin(&restore, &store).await;
+        let refused = refused.expect_err("its rows are not known");
+        assert_eq!(refused.code, ErrorCode::NotCovered);
+        for name in ["public.dropped (", "public.detached ("] {
+            assert!(refused.message.contains(name), "{refused:?}");
+        }
+    }
+
+    let other = restore(563, table("public.other"), during);
+    let restored = store.restore(&restorer(server), &other).await;
+    restored.expect("it has no partitions");
+    assert!(!other.notes.take().concat().contains("partition"));
+
+    let earlier = restore(564, table("public.p"), before);
+    let restored = store.restore(&restorer(server), &earlier).await;
+    restored.expect("the partitions had no rows yet");
+    let ids = server.psql(&format!("{database}_564"), "SELECT sum(id) FROM p");
+    assert_eq!(ids, "3");
+    let notes = earlier.notes.take().concat();
+    assert!(notes.contains("partitions of public.p: "), "{notes}");
+}

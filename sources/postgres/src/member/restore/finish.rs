@@ -126,10 +126,7 @@ impl Restorer {
         new: &DatabaseRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
-        let maintenance = match maintenance {
-            Some(session) => session,
-            None => self.target.maintenance().await?,
-        };
+        let maintenance = self.target.or_maintenance(maintenance).await?;
         if !self.target.has_database(&maintenance, new.hidden()).await? {
             // The database that has the final name is not a restore test's.
             if new.is_test() {

@@ -21,10 +21,10 @@ impl Restorer {
         let known = database.in_place.get_or_try_init(|| {
             Box::pin(async move {
                 match maintenance {
-                    Some(session) => self.look(restore, database, session).await,
+                    Some(session) => self.decide_in_place(restore, database, session).await,
                     None => {
                         let session = self.target.maintenance().await?;
-                        self.look(restore, database, &session).await
+                        self.decide_in_place(restore, database, &session).await
                     }
                 }
             })
@@ -32,7 +32,7 @@ impl Restorer {
         known.await.copied()
     }
 
-    async fn look(
+    async fn decide_in_place(
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::log_gaps::{GapFinder, SegmentState};
 use super::selection::{LayerCatalog, SelectedDatabase};
+use super::short_lived;
 use super::unknown::UnknownObjects;
 use crate::changes::ChangeStream;
 use crate::fold::{DEFAULT_MEMORY, Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
@@ -272,12 +273,15 @@ impl LogRestore<'_> {
         let layouts: Vec<Arc<Layout>> = (selected.restored_entries()?.into_iter())
             .map(|entry| Arc::new(entry.layout.clone()))
             .collect();
-        let changes = self.log.changes(database, segments);
-        let stream = ChangeStream::of_segments(changes, base.end..upto, until, layouts);
+        let changes = self.log.changes(database, segments.clone());
+        let mut stream = ChangeStream::of_segments(changes, base.end..upto, until, layouts);
         self.restore.steps.begin("reading the collected log", 0, 0);
         let scratch = self.scratch_dirs.take().await?;
-        let (rows, ranges) = fold(&scratch, stream, upto).await?;
+        let (rows, ranges) = fold(&scratch, &mut stream, upto).await?;
         self.restore.steps.clear();
+        let changed = stream.unplanned().cloned().collect();
+        let log = (self.log, segments.as_slice());
+        short_lived::check_log(selected, log, (&state, changed), unknown).await?;
         for entry in rows
             .reshaped()
             .keys()
@@ -295,6 +299,7 @@ impl LogRestore<'_> {
             shared: Vec::new(),
             versions: Vec::new(),
             commit_times: Vec::new(),
+            unplanned: Vec::new(),
             truncations: (rows.truncated().iter())
                 .map(|(oid, last)| (*oid, last.position))
                 .collect(),
@@ -331,7 +336,7 @@ impl LogRestore<'_> {
 /// Computes the state after all of a stream's changes, which committed before `upto`.
 async fn fold(
     scratch: &ScratchDir,
-    mut stream: ChangeStream,
+    stream: &mut ChangeStream,
     upto: Lsn,
 ) -> Result<(NetChanges, BTreeMap<Oid, RelationRange>), Fault> {
     let (env, own) = (scratch.env(), scratch.clone());
@@ -340,7 +345,7 @@ async fn fold(
     // Every version is needed, because a later one may lack an unchanged TOAST value.
     let disk = Arc::clone(&env.disk);
     let fold = Fold::new(KeepVersions::All, disk, &versions, DEFAULT_MEMORY);
-    let fold = fold.take(env, &mut stream).await?;
+    let fold = fold.take(env, stream).await?;
     env.blocking(move || {
         let history = fold.finish_history()?;
         let rows = history.as_of(upto, &state, DEFAULT_MEMORY)?;

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::definitions::DatabaseSchema;
 use super::selection::{SelectedDatabase, Selection, TargetDatabase};
+use super::short_lived;
 use super::skipped_objects::missing_databases;
-use super::unknown::passed;
 use super::{Destination, Restorer, large_objects, patterns};
 use crate::globals::{GlobalStatement, Globals};
 use crate::member::catalog::from_json;
@@ -128,7 +128,7 @@ impl Restorer {
             };
             let twins = twins(selected, &mut taken);
             overrule(&mut findings, twins);
-            findings.extend(passed(selected));
+            findings.extend(short_lived::findings(selected)?);
             plan.add(Some(&selected.name), findings);
         }
         Ok(plan)
@@ -142,7 +142,7 @@ impl Restorer {
         target: &TargetFacts,
         maintenance: &Session,
     ) -> Result<(Contents, Vec<Finding>), Fault> {
-        let destination = self.destination_over(restore, selected, Some(maintenance));
+        let destination = self.destination_with_session(restore, selected, Some(maintenance));
         let (contents, mut findings) = match destination.await? {
             Destination::New(new) => {
                 let database = RestoredDatabase {

@@ -1,8 +1,8 @@
 //! Finds the objects whose state is unknown at a point inside a layer with history.
 //!
 //! The change log only covers tables with a key. Other objects are known at the layer's start and
-//! end, and in between only if they provably did not change. An object that was both created and
-//! dropped within the layer leaves no trace. See [`passed`].
+//! end, and in between only if they provably did not change. For objects that exist at
+//! neither end, see [`super::short_lived`].
 
 use holdfast_source::LayerReader;
 use holdfast_types::{AsOf, ErrorCode, Fault, Position, Timestamp};
@@ -10,18 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::instant::{before, seen_after};
 use super::selection::{LayerCatalog, SelectedDatabase};
+use super::short_lived;
 use crate::globals::Globals;
 use crate::layout::{Handling, Oid};
 use crate::member::catalog::{Content, DatabaseCatalog, from_json};
 use crate::member::definition_marks::ObjectKey;
-use crate::restore::Finding;
-use crate::schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
+use crate::schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS, PG_CLASS};
 
 /// The maximum number of objects that one error lists.
 const NAMED: usize = 500;
-
-/// The OID of `pg_class`.
-const PG_CLASS: Oid = Oid(1259);
 
 const NEW: &str = "new in the layer";
 const ALTERED: &str = "altered in the layer";
@@ -183,6 +180,7 @@ impl UnknownObjects {
                 self.add(name, "large objects", "copied whole");
             }
         }
+        short_lived::check_layer(selected, &before.catalog, self)?;
         if let Some(seen) = as_of.and_then(|as_of| seen_after(as_of, &before.catalog)) {
             let why = format!("the previous layer's final snapshot was not taken until {seen}");
             self.add(name, "definitions", &why);
@@ -232,18 +230,6 @@ impl UnknownObjects {
         }
         Ok(())
     }
-}
-
-/// Returns a remark that a restore point inside a layer misses objects that were created and
-/// dropped in that layer. There are usually none, so only a dry run shows it.
-pub(super) fn passed(selected: &SelectedDatabase) -> Option<Finding> {
-    let is_inside = selected.upto.is_some() && selected.chosen().is_none();
-    is_inside.then(|| {
-        Finding::remark(
-            "objects created and dropped within one layer",
-            "no backup contains them",
-        )
-    })
 }
 
 /// Lists the roles, memberships and tablespaces that differ between two states.

@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use super::SettleContext;
 use super::view::DatabaseSnapshot;
-use crate::changes::{CHUNK, ChangeStream, Event, Transaction, WindowRequest, wait_until_flushed};
+use crate::changes::{
+    CHUNK, ChangeStream, Event, Transaction, UnplannedRelation, WindowRequest, wait_until_flushed,
+};
 use crate::exact::{HeldSnapshot, import};
 use crate::fixup::{SnapshotRelation, fix_up, replaced};
 use crate::fold::{Fold, History, KeepVersions, NetChanges, Sorter};
@@ -40,6 +42,7 @@ pub(super) struct ChangeCollector {
     upto: Lsn,
     steps: Steps,
     times: Option<Times>,
+    unplanned: BTreeMap<Oid, UnplannedRelation>,
     /// The latest commit time.
     latest: Timestamp,
 }
@@ -63,6 +66,7 @@ struct Times {
 pub(super) struct WindowHistory {
     pub(super) history: Option<History>,
     times: Vec<CommitTimes>,
+    unplanned: BTreeMap<Oid, UnplannedRelation>,
     /// The latest commit time.
     pub(super) latest: Timestamp,
 }
@@ -102,6 +106,7 @@ impl ChangeCollector {
             upto: start,
             steps,
             times: history.then(Times::default),
+            unplanned: BTreeMap::new(),
             latest: Timestamp::default(),
         })
     }
@@ -149,6 +154,10 @@ impl ChangeCollector {
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         self.take(env, stream, &window, layer_writer).await?;
+        for relation in stream.unplanned() {
+            let seen = self.unplanned.entry(relation.oid);
+            seen.or_insert_with(|| relation.clone()).last = relation.last;
+        }
         self.upto = window.end;
         self.steps.moved(window.end.since(window.start));
         Ok(())
@@ -232,6 +241,7 @@ pub(super) async fn end(
     let rest = WindowHistory {
         history,
         times,
+        unplanned: gathered.unplanned,
         latest,
     };
     Ok((folded, rest))
@@ -389,6 +399,7 @@ pub(super) async fn write(
             }
         }
         catalog.truncations = truncations.into_keys().collect();
+        catalog.unplanned = rest.unplanned.into_values().collect();
         let versions = EntryWriter::new(history.versions(), EntryForm::Version, replaced);
         let versions = versions.write(env, part_size, layer_writer).await?;
         catalog.versions = versions.names;
