@@ -25,10 +25,11 @@ const NAMED: usize = 10;
 /// point. A segment is described after its end, so the previous one is not enough.
 const RECENT_SEGMENTS: usize = 2;
 
-/// The schemas and names of tables that were partitions at some time.
+/// The schemas and names of tables that may have been partitions.
 type SeenPartitions = BTreeMap<Oid, (String, String)>;
 
-/// Adds the partitions that had rows before a restore point inside the newest layer.
+/// Adds the new tables that may have been partitions with rows at a restore point inside the newest
+/// layer.
 pub(super) fn check_layer(
     selected: &SelectedDatabase,
     before: &DatabaseCatalog,
@@ -56,7 +57,10 @@ pub(super) async fn check_log(
     let newest_first = || segments.iter().rev();
     // The oldest description that is read below has the partitions that were changed before.
     let since = newest_first().nth(RECENT_SEGMENTS).map_or(0, |it| it.end);
-    let mut seen = named(changed.iter().filter(|it| it.last.0 >= since));
+    let recent = changed.iter().filter(|it| it.last.0 >= since);
+    // A later backup publishes new tables, so a change does not make one a partition.
+    let existing = &state.description.schema.relations;
+    let mut seen = named(recent.filter(|it| !existing.contains_key(&it.oid)));
     for segment in newest_first().skip(1).take(RECENT_SEGMENTS) {
         let earlier = SegmentState::read(log, base.relation_id(Oid(0)), *segment).await?;
         let mut schema = earlier.description.schema;
@@ -99,7 +103,7 @@ fn add_unrecorded(
         let is_excluded = (exclusions.iter()).any(|it| it.has_table(database, &schema, &name));
         if !is_known && !is_excluded {
             let shown = format!("{schema}.{name}").escape_debug().to_string();
-            unknown.add(database, &shown, "a partition that no backup recorded");
+            unknown.add(database, &shown, "possibly a partition at that time");
         }
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! Finds the objects whose state is unknown at a point inside a layer with history.
 //!
 //! The change log only covers tables with a key. Other objects are known at the layer's start and
-//! end, and in between only if they provably did not change. For objects that exist at
-//! neither end, see [`super::short_lived`].
+//! end, and in between only if they provably did not change. For objects that exist at neither
+//! end, see [`super::short_lived`].
 
 use holdfast_source::LayerReader;
 use holdfast_types::{AsOf, ErrorCode, Fault, Position, Timestamp};
