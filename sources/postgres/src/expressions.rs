@@ -112,15 +112,18 @@ const OWNERS_PATH: &str = "
      FROM pg_catalog.pg_settings WHERE name = 'search_path')),
     '\"$user\"', pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(t.owner)))";
 
+/// Selects the dependencies on operators and functions that are not built in.
+const DEPENDENCIES: &str = "FROM pg_catalog.pg_depend
+    WHERE refclassid IN ('pg_catalog.pg_operator'::pg_catalog.regclass, 'pg_catalog.pg_proc'::pg_catalog.regclass)
+      AND refobjid >= 16384";
+
 /// Builds the statement that lists objects with such expressions. `columns` may name `d.classid`,
 /// `d.objid`, `t.home_class`, `t.home`, `t.owner`, `u.uses` and `u.schemas`. `condition` filters
 /// rows of `pg_depend`.
 fn statement(major: u32, columns: &str, condition: &str) -> String {
     let more = if major >= 15 { TREES_SINCE_15 } else { "" };
     format!(
-        "SELECT {columns} FROM (SELECT DISTINCT classid, objid FROM pg_catalog.pg_depend
-             WHERE refclassid IN ('pg_catalog.pg_operator'::pg_catalog.regclass, 'pg_catalog.pg_proc'::pg_catalog.regclass)
-               AND refobjid >= 16384 {condition}) AS d
+        "SELECT {columns} FROM (SELECT DISTINCT classid, objid {DEPENDENCIES} {condition}) AS d
          CROSS JOIN LATERAL ({TREES}{more}) AS t(home_class, home, owner, tree)
          CROSS JOIN LATERAL ({USES}) AS u
          WHERE t.tree <> '' AND u.uses IS NOT NULL ORDER BY d.classid, d.objid"
@@ -132,16 +135,17 @@ fn statement(major: u32, columns: &str, condition: &str) -> String {
 /// # Errors
 /// The query fails.
 pub async fn capture(session: &Session) -> Result<Vec<Expression>, Fault> {
+    const WHAT: &str = "cannot list the objects that expressions use";
+    // Planning the whole statement takes much longer than this check.
+    let any = format!("SELECT 1 {DEPENDENCIES} LIMIT 1");
+    if ask(session, WHAT, &any).await?.is_empty() {
+        return Ok(Vec::new());
+    }
     let columns = format!(
         "d.classid::pg_catalog.oid, d.objid, t.home_class::pg_catalog.oid, t.home, u.uses, u.schemas, {OWNERS_PATH}"
     );
     let sql = statement(session.info().major(), &columns, "");
-    let rows = ask(
-        session,
-        "cannot list the objects that expressions use",
-        &sql,
-    )
-    .await?;
+    let rows = ask(session, WHAT, &sql).await?;
     let expression = |row: &crate::text_row::TextRow| {
         Ok(Expression {
             catalog: row.oid(0)?,

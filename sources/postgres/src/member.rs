@@ -196,7 +196,12 @@ impl PostgresMember {
 
     /// The names of a hold in a database.
     fn hold_names(&self, hold: HoldId, database: Oid) -> Result<HoldNames, Fault> {
-        HoldNames::new(&format!("{}_{hold}", self.tag), database)
+        HoldNames::new(&self.hold_tag(hold), database)
+    }
+
+    /// The part that all names of a hold share.
+    fn hold_tag(&self, hold: HoldId) -> String {
+        format!("{}_{hold}", self.tag)
     }
 
     /// Opens a control session in a database, for catalog queries and commands.

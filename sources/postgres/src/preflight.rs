@@ -69,32 +69,41 @@ impl Default for Request {
 /// requested database does not exist. Everything else is a finding.
 pub async fn check(env: &Env, dsn: &Dsn, request: &Request) -> Result<Report, Fault> {
     let session = Session::connect(env, dsn, Purpose::Control).await?;
-    check_with(env, dsn, &session, request, &drop).await
+    let chosen = choose(databases(&session).await?, request)?;
+    check_with(env, dsn, &session, &chosen, request, &drop).await
 }
 
-/// Like [`check`], over an open session. `reuse` receives the sessions that the check opens, after
-/// their use.
+/// Like [`check`], over an open session and for `databases` instead of those in the request.
+/// `reuse` receives the sessions that the check opens, after their use.
 pub(crate) async fn check_with(
     env: &Env,
     dsn: &Dsn,
     session: &Session,
+    databases: &[Database],
     request: &Request,
     reuse: &(dyn Fn(Session) + Sync),
 ) -> Result<Report, Fault> {
-    let databases = choose(databases(session).await?, request)?;
     // This runs alone, because it counts the open sessions.
-    let mut of_server = server::look(session, databases.len(), request).await?;
-    let identity = async { Ok(server::try_replication(env, dsn, &mut of_server).await) };
-    let shared = pooler::look(env, dsn, session, reuse);
+    let connections = server::connections(session, request).await?;
+    let of_server = async {
+        let shared = pooler::look(env, dsn, session, reuse).await?;
+        if !shared.is_empty() {
+            // Further queries could reach any backend.
+            return Ok((shared, None));
+        }
+        let mut findings = server::look(session, databases.len()).await?;
+        let identity = server::try_replication(env, dsn, &mut findings).await;
+        Ok((findings, identity))
+    };
     let mut checks = Vec::new();
-    for database in &databases {
+    for database in databases {
         checks.push(database::look(env, dsn, database, request, reuse));
     }
     let checks = stream::iter(checks)
         .buffered(CONCURRENT_DATABASE_CHECKS)
         .try_collect();
-    let (identity, mut findings, reports) = try_join!(identity, shared, checks)?;
-    findings.extend(of_server);
+    let ((mut findings, identity), reports) = try_join!(of_server, checks)?;
+    findings.extend(connections);
     let mut report = Report {
         version: session.info().version,
         role: session.info().user.clone(),

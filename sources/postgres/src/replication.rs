@@ -22,8 +22,10 @@ const COMMAND_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Lifts the role's timeouts, which must not abort a slot that waits for old transactions. This is
 /// a statement because poolers reject unknown startup parameters.
-const NO_LIMITS: &str = "SELECT count(pg_catalog.set_config(name, '0', false)) FROM pg_catalog.pg_settings WHERE name IN \
-     ('statement_timeout', 'lock_timeout', 'idle_in_transaction_session_timeout', 'idle_session_timeout', 'transaction_timeout')";
+const NO_LIMITS: &str = "SET statement_timeout = 0; SET lock_timeout = 0; \
+     SET idle_in_transaction_session_timeout = 0; SET idle_session_timeout = 0; \
+     SELECT pg_catalog.set_config('transaction_timeout', '0', false) \
+     WHERE pg_catalog.current_setting('transaction_timeout', true) IS NOT NULL";
 
 /// The identity of a server and its timeline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

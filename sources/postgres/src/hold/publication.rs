@@ -51,12 +51,12 @@ pub async fn published(
     publication: &str,
 ) -> Result<Vec<PublicationState>, Fault> {
     let unidentified = with_ancestors(&format!("c.relkind = 'r' AND NOT ({IS_IDENTIFIED})"));
+    let narrowed = is_narrowed(session);
     let sql = format!(
         "{unidentified}
          SELECT c.oid, n.nspname::text, c.relname::text,
                 ({IS_IDENTIFIED}) AND c.oid NOT IN (SELECT oid FROM tree),
-                -- 14 has neither column.
-                coalesce(pg_catalog.to_jsonb(r) ->> 'prqual', pg_catalog.to_jsonb(r) ->> 'prattrs') IS NOT NULL,
+                {narrowed},
                 coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true)
          FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid
          JOIN pg_catalog.pg_class c ON c.oid = r.prrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -74,6 +74,14 @@ pub async fn published(
             reachable: row.get(5),
         })
         .collect())
+}
+
+/// Returns the condition that row `r` of `pg_publication_rel` has a row filter or a column list.
+pub(crate) fn is_narrowed(session: &Session) -> &'static str {
+    match session.info().major() {
+        ..=14 => "false",
+        _ => "(r.prqual IS NOT NULL OR r.prattrs IS NOT NULL)",
+    }
 }
 
 /// Builds a `WITH` clause that defines `tree`: the partitions `c` that meet `condition`, and their

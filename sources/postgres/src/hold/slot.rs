@@ -3,7 +3,7 @@
 use holdfast_types::{ErrorCode, Fault};
 use tokio_postgres::types::ToSql;
 
-use super::HoldNames;
+use super::{HoldNames, PREFIX};
 use crate::exact::parse_lsn;
 use crate::layout::Lsn;
 use crate::replication::SystemIdentity;
@@ -219,6 +219,14 @@ pub async fn release(session: &Session, names: &HoldNames) -> Result<(), Fault> 
         return Ok(());
     }
     super::publication::remove(session, &names.publication).await
+}
+
+/// Whether the hold with this tag has a slot in any database.
+pub(crate) async fn has_slots(session: &Session, tag: &str) -> Result<bool, Fault> {
+    const SLOTS: &str = "SELECT FROM pg_catalog.pg_replication_slots
+        WHERE pg_catalog.starts_with(slot_name::text, $1)";
+    let rows = session.query(SLOTS, &[&format!("{PREFIX}{tag}_")]).await?;
+    Ok(!rows.is_empty())
 }
 
 /// Drops a Holdfast slot if it exists, even if it is in use.

@@ -200,10 +200,8 @@ async fn run_preflight(
     chosen: &[Database],
     continued: Vec<Oid>,
 ) -> Result<preflight::Report, Fault> {
-    let names = chosen.iter().map(|database| database.name.clone());
     let exclude = &backup.job_options.exclude;
     let request = Request {
-        databases: Some(names.collect()),
         target: backup.target.clone(),
         has_exclusions: !exclude.schemas.is_empty() || !exclude.tables.is_empty(),
         continued,
@@ -215,7 +213,8 @@ async fn run_preflight(
             member.idle.give_back(session);
         }
     };
-    let report = preflight::check_with(&member.env, &member.dsn, session, &request, &reuse).await?;
+    let (env, dsn) = (&member.env, &member.dsn);
+    let report = preflight::check_with(env, dsn, session, chosen, &request, &reuse).await?;
     // A finding about the server affects all its databases.
     left_out::refuse(blocking(&report.findings))?;
     if backup.parent.is_empty() {

@@ -100,12 +100,14 @@ pub(super) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(),
         // Holds are never placed on a standby.
         return Ok(());
     }
+    if is_unplaced && !hold::has_slots(&session, &member.hold_tag(hold)).await? {
+        // An earlier process created none either.
+        return Ok(());
+    }
     let present = databases(&session).await?;
     let mut releases = Vec::new();
     for database in &present {
-        // Even for an unplaced hold, drop any slot from this session, because an earlier process
-        // may have created it.
-        let is_entered = database.allows_connections && database.may_connect && !is_unplaced;
+        let is_entered = database.allows_connections && database.may_connect;
         releases.push(release_one(member, &session, hold, database, is_entered));
     }
     // One inaccessible database must not stop the other slots from being released.

@@ -15,7 +15,7 @@ mod whole;
 mod window;
 mod without;
 
-use futures::try_join;
+use futures::{FutureExt, try_join};
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
 use holdfast_types::{ByteCount, ErrorCode, Fault, Relation, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
@@ -289,10 +289,15 @@ impl SettleContext<'_> {
         wait_until_flushed(&self.session, held.lsn()).await?;
         self.backup.steps.begin("the schema", 0, 0);
         let mut gaps = self.gaps().await?;
-        let defined = SnapshotSchema::compare(self, &held, &gaps).await?;
+        let defined = Box::pin(SnapshotSchema::compare(self, &held, &gaps)).shared();
         // Wrap the result, so that a failed dump does not cancel a write midway. That would leave
         // the layer writer unusable.
-        let dumping = async { Ok::<_, Fault>(defined.archive(self, &held, &gaps).await) };
+        let dumping = async {
+            let defined = defined.clone().await?;
+            let archive = defined.archive(self, &held, &gaps).await?;
+            Ok::<_, Fault>((archive, defined.digest))
+        };
+        let dumping = dumping.map(Ok::<_, Fault>);
         // These steps are independent, so run them concurrently to release the final snapshot
         // sooner.
         let reading = async {
@@ -310,21 +315,23 @@ impl SettleContext<'_> {
                     _ => Ok(()),
                 }
             };
-            let looking = Box::pin(DatabaseSnapshot::take(self, &held, &gaps, &defined));
+            let looking = Box::pin(DatabaseSnapshot::take(self, &held, &gaps, defined.clone()));
             let looking = async { Ok::<_, Fault>(looking.await) };
             let (view, ()) = try_join!(looking, gathering)?;
             let view = view?;
-            small.check(self, &view).await?;
+            small.check(self, &held, &view).await?;
             // Whether the planned relations need a copy is only known once their changes are.
             let new = small.left(self, &view, |layout| {
                 !self.window.planned.contains_key(&layout.oid)
             });
             small.copy(self, &held, new, &mut *layer_writer).await?;
-            small.check(self, &view).await?;
+            small.check(self, &held, &view).await?;
             Ok::<_, Fault>(view)
         };
         let (mut view, schema) = try_join!(reading, dumping)?;
-        let schema = layer_writer.catalog(schema?).await?;
+        drop(defined);
+        let (schema, schema_digest) = schema?;
+        let schema = layer_writer.catalog(schema).await?;
         let changes = match (&self.plan.log, gathered.take()) {
             (Some(log), Some(gathered)) => {
                 let gathered = changes::end(env, gathered, layer_writer).await?;
@@ -339,10 +346,10 @@ impl SettleContext<'_> {
         if let Some(changes) = &changes {
             let replaced = small.left(self, &view, |layout| changes.replaced.contains(&layout.oid));
             small.copy(self, &held, replaced, layer_writer).await?;
-            small.check(self, &view).await?;
+            small.check(self, &held, &view).await?;
         }
         let mut catalog = self.catalog(&held, &view, schema, changes.as_ref());
-        catalog.schema_digest = defined.digest;
+        catalog.schema_digest = schema_digest;
         catalog.left_out.clone_from(&gaps.left_out);
         let latest = changes.as_ref().map(|changes| changes.rest.latest);
         catalog.ended_at = latest.map_or(asked_at, |latest| latest.max(asked_at));

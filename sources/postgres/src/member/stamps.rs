@@ -4,6 +4,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::catalog::{PublicationMark, RelationStamp, from_json};
+use crate::hold::is_narrowed;
 use crate::layout::Oid;
 use crate::session::Session;
 
@@ -33,7 +34,7 @@ pub(super) struct DatabaseStamps {
 /// the binary format without touching the table.
 ///
 /// The slot retains catalog rows from its start, so a row that is not older than its `catalog_xmin`
-/// may be newer than the slot. A relation with a row filter or column list (not in version 14)
+/// may be newer than the slot. A relation with a row filter or column list (`$NARROWED`)
 /// counts as unpublished. Transaction ids that are too old to compare count as new, which only
 /// causes an unnecessary full copy.
 const STAMPS: &str = "
@@ -73,13 +74,13 @@ WITH RECURSIVE part(whole, oid) AS (
     FROM used u JOIN pg_catalog.pg_enum e ON e.enumtypid = u.oid GROUP BY u.relation
 )
 SELECT c.oid,
-       CASE WHEN coalesce(pg_catalog.to_jsonb(m) ->> 'prqual', pg_catalog.to_jsonb(m) ->> 'prattrs') IS NULL THEN m.oid END,
+       CASE WHEN NOT $NARROWED THEN r.oid END,
        coalesce(f.digest, ''), coalesce(l.labels, '{}'), c.xmin::pg_catalog.text::pg_catalog.int8,
-       coalesce(least(pg_catalog.age(c.xmin), pg_catalog.age(m.xmin), pg_catalog.age(p.xmin), f.age, l.age)
+       coalesce(least(pg_catalog.age(c.xmin), pg_catalog.age(r.xmin), pg_catalog.age(p.xmin), f.age, l.age)
                 <= pg_catalog.age(s.catalog_xmin), false)
 FROM pg_catalog.pg_class c
 LEFT JOIN pg_catalog.pg_publication p ON p.pubname = $1
-LEFT JOIN pg_catalog.pg_publication_rel m ON m.prpubid = p.oid AND m.prrelid = c.oid
+LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
 LEFT JOIN form f ON f.relation = c.oid
 LEFT JOIN labels l ON l.relation = c.oid
@@ -95,7 +96,8 @@ pub(super) async fn read(
     slot: &str,
 ) -> Result<DatabaseStamps, Fault> {
     let publication_mark = self::publication(session, publication).await?;
-    let rows = session.query(STAMPS, &[&publication, &slot]).await?;
+    let sql = STAMPS.replace("$NARROWED", is_narrowed(session));
+    let rows = session.query(&sql, &[&publication, &slot]).await?;
     let seen = |row: &tokio_postgres::Row| {
         let seen = StampedRelation {
             standing: RelationStamp {

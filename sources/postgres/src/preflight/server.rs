@@ -19,7 +19,7 @@ const LONG_SECONDS: f64 = 300.0;
 /// A running backup easily exceeds a slot WAL limit below this, in MB.
 const SMALL_KEEP_MB: i64 = 1024;
 
-/// Selects the server's settings and usage. `$CLIENTS` is replaced before use.
+/// Selects the server's settings and usage.
 const FACTS: &str = "
 WITH settings AS MATERIALIZED (SELECT name, setting FROM pg_catalog.pg_settings)
 SELECT pg_catalog.current_setting('wal_level'),
@@ -28,12 +28,6 @@ SELECT pg_catalog.current_setting('wal_level'),
        pg_catalog.current_setting('max_replication_slots')::int8, (SELECT count(*) FROM pg_catalog.pg_replication_slots),
        pg_catalog.current_setting('max_wal_senders')::int8,
        (SELECT count(*) FROM pg_catalog.pg_stat_replication),
-       pg_catalog.current_setting('max_connections')::int8
-         - CASE WHEN r.rolsuper THEN 0 ELSE pg_catalog.current_setting('superuser_reserved_connections')::int8 END
-         - coalesce(pg_catalog.current_setting('reserved_connections', true)::int8, 0)
-         - $CLIENTS,
-       r.rolconnlimit::int8,
-       (SELECT count(*) FROM pg_catalog.pg_stat_activity a WHERE a.usename = current_user AND a.backend_type = 'client backend'),
        (SELECT setting::int8 FROM settings WHERE name = 'max_slot_wal_keep_size'),
        coalesce((SELECT setting::int8 FROM settings WHERE name = 'idle_replication_slot_timeout'), 0),
        coalesce((SELECT setting::int8 FROM settings WHERE name = 'old_snapshot_threshold'), -1),
@@ -41,14 +35,9 @@ SELECT pg_catalog.current_setting('wal_level'),
 FROM pg_catalog.pg_roles r WHERE r.rolname = current_user";
 
 /// Checks the server. `databases` is the number of slots that a backup needs.
-pub(super) async fn look(
-    session: &Session,
-    databases: usize,
-    request: &Request,
-) -> Result<Vec<Finding>, Fault> {
+pub(super) async fn look(session: &Session, databases: usize) -> Result<Vec<Finding>, Fault> {
     let provider = Provider::find(session).await?;
-    let facts = FACTS.replace("$CLIENTS", CLIENTS);
-    let row = session.query_one(&facts, &[]).await?;
+    let row = session.query_one(FACTS, &[]).await?;
     let mut findings = Vec::new();
     let info = session.info();
     if info.major() > NEWEST {
@@ -75,7 +64,6 @@ pub(super) async fn look(
     log_level(&row, provider, &mut findings);
     replication_right(&row, provider, &info.user, &mut findings);
     room(&row, provider, databases, &mut findings);
-    connections(&row, request, &mut findings);
     limits(&row, &mut findings);
     findings.extend(transactions(session).await?);
     findings.extend(idle_slots(session).await?);
@@ -110,7 +98,7 @@ pub(super) async fn try_replication(
 fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
     let level: &str = row.get(0);
     // Version 19 and later raise the level automatically while a logical slot exists.
-    let raised_by_itself: bool = row.get(12);
+    let raised_by_itself: bool = row.get(9);
     if level != "logical" && !(level == "replica" && raised_by_itself) {
         let message = format!("it is {level}, so logical decoding is not available");
         findings
@@ -153,28 +141,36 @@ fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Find
     }
 }
 
-fn connections(row: &Row, request: &Request, findings: &mut Vec<Finding>) {
+/// Checks that the role has enough free connections.
+pub(super) async fn connections(
+    session: &Session,
+    request: &Request,
+) -> Result<Option<Finding>, Fault> {
+    let sql = format!(
+        "SELECT pg_catalog.current_setting('max_connections')::int8
+                  - CASE WHEN r.rolsuper THEN 0 ELSE pg_catalog.current_setting('superuser_reserved_connections')::int8 END
+                  - coalesce(pg_catalog.current_setting('reserved_connections', true)::int8, 0)
+                  - {CLIENTS},
+                r.rolconnlimit::int8,
+                (SELECT count(*) FROM pg_catalog.pg_stat_activity a WHERE a.usename = current_user AND a.backend_type = 'client backend')
+         FROM pg_catalog.pg_roles r WHERE r.rolname = current_user"
+    );
+    let row = session.query_one(&sql, &[]).await?;
     let needed = i64::try_from(request.connections).unwrap_or(i64::MAX);
-    let free: i64 = row.get(6);
-    let (limit, own): (i64, i64) = (row.get(7), row.get(8));
+    let (free, limit, own): (i64, i64, i64) = (row.get(0), row.get(1), row.get(2));
     let free = match limit {
         0.. => free.min(limit - own),
         _ => free,
     };
-    if free < needed {
-        findings.push(Finding::new(
-            Severity::Warning,
-            "connections",
-            format!(
-                "{} are free for this role, but a backup uses up to {needed}: it will wait for the application to release some",
-                free.max(0)
-            ),
-        ));
-    }
+    let message = format!(
+        "{} are free for this role, but a backup uses up to {needed}: it will wait for the application to release some",
+        free.max(0)
+    );
+    Ok((free < needed).then(|| Finding::new(Severity::Warning, "connections", message)))
 }
 
 fn limits(row: &Row, findings: &mut Vec<Finding>) {
-    let keep: i64 = row.get(9);
+    let keep: i64 = row.get(6);
     match keep {
         0..SMALL_KEEP_MB => findings.push(
             Finding::new(
@@ -191,7 +187,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
         )),
         SMALL_KEEP_MB.. => {}
     }
-    let idle: i64 = row.get(10);
+    let idle: i64 = row.get(7);
     if idle > 0 {
         findings.push(
             Finding::new(
@@ -202,7 +198,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
             .mend("ALTER SYSTEM SET idle_replication_slot_timeout = 0; SELECT pg_reload_conf();"),
         );
     }
-    let threshold: i64 = row.get(11);
+    let threshold: i64 = row.get(8);
     if threshold >= 0 {
         findings.push(
             Finding::new(

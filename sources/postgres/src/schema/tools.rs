@@ -63,7 +63,11 @@ impl DumpTool {
             if !exists {
                 continue;
             }
-            if let Some(major) = version_of(&path).await {
+            let major = match packaged_version(&directory) {
+                Some(major) => Some(major),
+                None => version_of(&path).await,
+            };
+            if let Some(major) = major {
                 // The first directory wins, so the operator's choice takes precedence.
                 found.entry(major).or_insert(path);
                 if major == server_major {
@@ -139,6 +143,16 @@ fn without_duplicates(list: Vec<String>) -> Vec<String> {
         .collect()
 }
 
+/// Returns the major version in the name of a directory of Debian's or Red Hat's packages. This
+/// avoids starting the pg_dump of every installed version.
+fn packaged_version(directory: &str) -> Option<u32> {
+    let versioned = directory.strip_suffix("/bin")?;
+    let number = ["/usr/lib/postgresql/", "/usr/pgsql-"]
+        .into_iter()
+        .find_map(|prefix| versioned.strip_prefix(prefix))?;
+    number.parse().ok()
+}
+
 async fn version_of(path: &str) -> Option<u32> {
     let asked = Program::new(path).arg("--version").output(1024);
     let answer = tokio::time::timeout(VERSION_DEADLINE, asked).await;
@@ -196,6 +210,19 @@ mod tests {
         for version in 14..=18 {
             let program = place(&format!("/usr/lib/postgresql/{version}/bin"));
             assert!(program.is_none_or(|program| program < plain), "{version}");
+        }
+    }
+
+    #[test]
+    fn only_the_directories_of_packages_tell_the_version() {
+        for (directory, major) in [
+            ("/usr/lib/postgresql/15/bin", Some(15)),
+            ("/usr/pgsql-18/bin", Some(18)),
+            ("/usr/lib/postgresql/9.6/bin", None),
+            ("/usr/lib/postgresql/current/bin", None),
+            ("/opt/postgresql/15/bin", None),
+        ] {
+            assert_eq!(packaged_version(directory), major, "{directory}");
         }
     }
 

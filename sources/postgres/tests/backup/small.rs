@@ -1,14 +1,16 @@
 //! Small relations. A full backup copies them at its end, many per statement, into shared objects.
 
+use bytes::Bytes;
 use holdfast_postgres::member::Limits;
 use holdfast_postgres::member::catalog::{Content, DatabaseCatalog};
 use holdfast_postgres::tuple::{Field, Tuple};
-use holdfast_postgres_testing::{Server, connect};
+use holdfast_postgres_testing::{Options, Server, Version, connect};
 use holdfast_source::LoggedSource;
 use holdfast_types::{ErrorCode, Exclusions};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::store::SharedLayer;
 use crate::support::{Job, limits};
 
 /// Every kind of relation and column that needs special handling, among many plain ones.
@@ -239,6 +241,58 @@ async fn small_tables_are_exact_whatever_happens_to_them_meanwhile() {
         seen = now;
     }
     job.member.release(job.hold).await.expect("released");
+}
+
+/// Takes a backup of table `t` in snapshot mode. `sql` commits after the first snapshot is taken,
+/// and before the table is read.
+async fn backup_across(server: &'static Server, sql: &str) -> (Job, String) {
+    const IS_READ: &str = "SELECT count(*) > 0 FROM pg_stat_activity
+        WHERE wait_event_type = 'Lock' AND query LIKE 'COPY%'";
+    let database = server.create_database("across");
+    server.psql(
+        &database,
+        "CREATE TABLE t (x int, y int); INSERT INTO t VALUES (1, 2)",
+    );
+    let mut job = Job::over(server, &server.dsn("postgres"), &database, 65, usual());
+    let backup = job.backup(false);
+    let relations = job.member.begin(&backup).await.expect("a plan");
+    let relation = &relations[0].relation;
+    let (writer, watcher) = tokio::join!(connect(server, &database), connect(server, &database));
+    let begun = writer.batch_execute(&format!("BEGIN; LOCK t; {sql}")).await;
+    begun.expect("locked");
+    let committing = async {
+        let is_read = async || watcher.query_one(IS_READ, &[]).await.expect("an answer");
+        while !is_read().await.get::<_, bool>(0) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        writer.batch_execute("COMMIT").await.expect("committed");
+    };
+    let layer = SharedLayer::default();
+    let mut span = layer.span(relation.id, Bytes::new(), None);
+    let settling = async {
+        let settled = job.member.settle(&backup, relation, &[], &mut span).await;
+        settled.expect("settled");
+    };
+    tokio::join!(settling, committing);
+    span.settled();
+    job.chain.0.push(layer);
+    (job, database)
+}
+
+/// Without a hold, the columns are only compared once a definition has changed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_without_a_hold_notices_columns_that_swap_their_names() {
+    let options = Options::of(Version::V15).set("wal_level", "replica");
+    let server: &'static Server = Box::leak(Box::new(Server::start(options)));
+    let swap =
+        "ALTER TABLE t RENAME x TO z; ALTER TABLE t RENAME y TO x; ALTER TABLE t RENAME z TO y";
+    let (job, database) = backup_across(server, swap).await;
+    job.compare(&[&database]).await;
+
+    let (job, _) = backup_across(server, "CREATE TABLE unrelated (id int)").await;
+    let relations = newest(&job).await.relations;
+    assert_eq!(relations.len(), 1, "the first snapshot is kept");
+    assert!(matches!(relations[0].content, Content::Shared { .. }));
 }
 
 /// The table's rows vanish from each snapshot soon after it is taken.

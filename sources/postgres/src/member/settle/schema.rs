@@ -63,6 +63,7 @@ impl ParentSchema {
 }
 
 /// The schema in the final snapshot.
+#[derive(Clone)]
 pub(super) struct SnapshotSchema<'a> {
     /// See [`DatabaseCatalog::schema_digest`].
     pub(super) digest: Option<String>,

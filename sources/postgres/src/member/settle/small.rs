@@ -15,11 +15,12 @@ use futures::future::try_join;
 use futures::{FutureExt, StreamExt, stream};
 use holdfast_source::LayerWriter;
 use holdfast_types::{Fault, RowSum};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::SettleContext;
-use super::view::DatabaseSnapshot;
+use super::view::{DatabaseSnapshot, read_stamps};
 use crate::exact::{HeldSnapshot, import};
 use crate::fingerprint::RowForms;
 use crate::layout::{Layout, Oid};
@@ -163,6 +164,7 @@ impl SmallCopies {
     pub(super) async fn check(
         &mut self,
         settling: &SettleContext<'_>,
+        held: &HeldSnapshot,
         view: &DatabaseSnapshot,
     ) -> Result<(), Fault> {
         let mut unchecked = std::mem::take(&mut self.unchecked);
@@ -170,18 +172,23 @@ impl SmallCopies {
             return Ok(());
         }
         let changes = stamps::changed_since(&settling.session, view.oldest_running).await?;
-        let now = match changes.is_empty() {
+        let stamps = match changes.is_empty() {
             true => None,
             false => {
+                let then = match settling.plan.log {
+                    Some(_) => Cow::Borrowed(&view.stamps),
+                    None => Cow::Owned(read_stamps(settling, held).await?),
+                };
                 let (publication, slot) = settling.hold_names();
-                Some(stamps::read(&settling.session, publication, slot).await?)
+                let now = stamps::read(&settling.session, publication, slot).await?;
+                Some((then, now))
             }
         };
         let has_its_columns = |oid: &Oid| {
-            let Some(now) = &now else {
+            let Some((then, now)) = &stamps else {
                 return true;
             };
-            let (then, now) = (view.stamps.relations.get(oid), now.relations.get(oid));
+            let (then, now) = (then.relations.get(oid), now.relations.get(oid));
             let is_same = then
                 .zip(now)
                 .is_some_and(|(then, now)| now.standing.has_form_of(&then.standing));

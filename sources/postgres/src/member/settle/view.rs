@@ -1,6 +1,7 @@
 //! Reads everything except rows from a database's final snapshot.
 
 use bytes::Bytes;
+use futures::try_join;
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, TableName, TargetIndex, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,6 +29,7 @@ pub(super) struct DatabaseSnapshot {
     /// Each relation's heap size and total size, in bytes. They are estimates, because relations
     /// may grow.
     pub(super) sizes: BTreeMap<Oid, (u64, u64)>,
+    /// The stamps. They are empty if the backup has no hold.
     pub(super) stamps: DatabaseStamps,
     pub(super) facts: DatabaseFacts,
     pub(super) globals: Globals,
@@ -47,19 +49,26 @@ pub(super) struct DatabaseSnapshot {
 }
 
 impl DatabaseSnapshot {
-    /// Reads the database's metadata under `held`.
-    pub(super) async fn take(
+    /// Reads the database's metadata under `held`, while `schema` is compared.
+    pub(super) async fn take<'a>(
         settling: &SettleContext<'_>,
         held: &HeldSnapshot,
         gaps: &Gaps,
-        schema: &SnapshotSchema<'_>,
+        schema: impl Future<Output = Result<SnapshotSchema<'a>, Fault>>,
     ) -> Result<Self, Fault> {
         let member = settling.member;
         let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
         import(&session, held.id()?).await?;
-        let relations = catalog::read(&session).await?;
-        let (publication, slot) = settling.hold_names();
-        let stamps = stamps::read(&session, publication, slot).await?;
+        // With many tables, these take about as long as the relations. One follows the other, so
+        // that they share a session.
+        let others = async {
+            let schema = schema.await?;
+            match settling.plan.log {
+                Some(_) => Ok((schema, read_stamps(settling, held).await?)),
+                None => Ok((schema, DatabaseStamps::default())),
+            }
+        };
+        let (relations, (schema, stamps)) = try_join!(catalog::read(&session), others)?;
         let mut sizes = BTreeMap::new();
         let covered = settling.covered(&relations);
         let detached = relations.iter().map(|facts| &facts.layout);
@@ -120,6 +129,21 @@ impl DatabaseSnapshot {
         member.idle.give_back(session);
         Ok(snapshot)
     }
+}
+
+/// Reads the stamps under `held`, in a session of their own.
+pub(super) async fn read_stamps(
+    settling: &SettleContext<'_>,
+    held: &HeldSnapshot,
+) -> Result<DatabaseStamps, Fault> {
+    let member = settling.member;
+    let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
+    import(&session, held.id()?).await?;
+    let (publication, slot) = settling.hold_names();
+    let stamps = stamps::read(&session, publication, slot).await?;
+    session.execute("COMMIT").await?;
+    member.idle.give_back(session);
+    Ok(stamps)
 }
 
 async fn oldest_running(session: &Session) -> Result<u32, Fault> {
