@@ -268,8 +268,8 @@ enum RelationState {
     Changed(LayoutChange),
 }
 
-/// Compares the relation with its plan. It reads the current columns, which the lock protects,
-/// because `COPY` uses those regardless of the snapshot.
+/// Compares the relation with its plan, both in the snapshot and as it is now. The lock keeps it
+/// that way.
 async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fault> {
     let sql = format!(
         "SELECT count(*), coalesce(min(c.relfilenode), 0),
@@ -292,9 +292,14 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
     if !holds_lock(session, layout).await? {
         return Ok(RelationState::Changed(LayoutChange::Gone));
     }
+    // `COPY` names its columns, and a name may have passed to another column since the snapshot.
+    // The function bypasses the snapshot, and so returns the current name.
     let columns = session
         .query(
-            "SELECT a.attnum, a.atttypid, a.atttypmod FROM pg_catalog.pg_attribute a
+            "SELECT a.attnum, a.atttypid, a.atttypmod,
+                    coalesce((pg_catalog.pg_identify_object_as_address(
+                        'pg_catalog.pg_class'::pg_catalog.regclass, a.attrelid, a.attnum)).object_names[3] = a.attname::text, false)
+             FROM pg_catalog.pg_attribute a
              WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = '' ORDER BY a.attnum",
             &[&layout.oid.0],
         )
@@ -304,6 +309,7 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
             row.get::<_, i16>(0) == column.attnum
                 && row.get::<_, u32>(1) == column.type_oid.0
                 && row.get::<_, i32>(2) == column.typmod
+                && row.get::<_, bool>(3)
         });
     Ok(match same {
         true => RelationState::AsPlanned { has_expressions },

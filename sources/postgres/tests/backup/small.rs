@@ -279,15 +279,18 @@ async fn backup_across(server: &'static Server, sql: &str) -> (Job, String) {
     (job, database)
 }
 
-/// Without a hold, the columns are only compared once a definition has changed.
+/// Rows are read by the names of their columns, which do not follow the snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_without_a_hold_notices_columns_that_swap_their_names() {
+async fn a_column_that_took_another_ones_name_is_not_read_in_its_place() {
     let options = Options::of(Version::V15).set("wal_level", "replica");
     let server: &'static Server = Box::leak(Box::new(Server::start(options)));
-    let swap =
-        "ALTER TABLE t RENAME x TO z; ALTER TABLE t RENAME y TO x; ALTER TABLE t RENAME z TO y";
-    let (job, database) = backup_across(server, swap).await;
-    job.compare(&[&database]).await;
+    for sql in [
+        "ALTER TABLE t RENAME x TO z; ALTER TABLE t RENAME y TO x; ALTER TABLE t RENAME z TO y",
+        "ALTER TABLE t DROP x, ADD x int DEFAULT 7",
+    ] {
+        let (job, database) = backup_across(server, sql).await;
+        job.compare(&[&database]).await;
+    }
 
     let (job, _) = backup_across(server, "CREATE TABLE unrelated (id int)").await;
     let relations = newest(&job).await.relations;
