@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use holdfast_format::{Block, Entry, Frame, SpanIndex, SpanTail};
+use holdfast_format::{Block, Entry, Frame, GroupValues, SpanIndex, SpanTail};
 use holdfast_types::{Fault, KeyRange, LayerPath, ObjectRef};
 use object_store::path::Path;
 use std::ops::Range;
@@ -16,6 +16,9 @@ use crate::store::{CollectionStore, damaged};
 const READ_SIZE: u64 = 1 << 20;
 /// The number of requests that run ahead of the reader.
 const READ_AHEAD: usize = 2;
+
+/// Decodes the part of a stored block that lies within a key range.
+type Decode<T> = fn(&SpanIndex, &Block, Bytes, &KeyRange) -> Result<Vec<T>, Fault>;
 
 /// An open span file in a collection. Every block is checked against the index, the index against
 /// its digest, and its totals against the manifest. (The digest of the whole object is compared by
@@ -76,13 +79,34 @@ impl SpanObject {
     /// each. The stream ends after its first error.
     #[must_use]
     pub fn read(&self, range: KeyRange) -> BoxStream<'static, Result<Vec<Entry>, Fault>> {
+        self.read_as(range, |index, block, stored, range| {
+            let mut entries = index.decode(block, stored)?;
+            entries.retain(|entry| range.contains(&entry.key));
+            Ok(entries)
+        })
+    }
+
+    /// Like [`SpanObject::read`], but streams only the values. See [`SpanIndex::decode_values`].
+    #[must_use]
+    pub fn read_values(
+        &self,
+        range: KeyRange,
+    ) -> BoxStream<'static, Result<Vec<GroupValues>, Fault>> {
+        self.read_as(range, SpanIndex::decode_values)
+    }
+
+    fn read_as<T: Send + 'static>(
+        &self,
+        range: KeyRange,
+        decode: Decode<T>,
+    ) -> BoxStream<'static, Result<Vec<T>, Fault>> {
         let runs = self.runs(&range);
         let object = self.clone();
         let range = Arc::new(range);
         stream::iter(runs)
             .map(move |run| {
                 let (object, range) = (object.clone(), Arc::clone(&range));
-                async move { object.read_run(run, range).await }
+                async move { object.read_run(run, range, decode).await }
             })
             .buffered(READ_AHEAD)
             .map_ok(|batches| stream::iter(batches.into_iter().map(Ok)))
@@ -111,24 +135,26 @@ impl SpanObject {
         runs
     }
 
-    async fn read_run(
+    async fn read_run<T: Send + 'static>(
         self,
         run: Range<usize>,
         range: Arc<KeyRange>,
-    ) -> Result<Vec<Vec<Entry>>, Fault> {
+        decode: Decode<T>,
+    ) -> Result<Vec<Vec<T>>, Fault> {
         let store = self.store.clone();
         let at = self.at.clone();
         store
-            .retrying(|| self.read_run_once(run.clone(), Arc::clone(&range)))
+            .retrying(|| self.read_run_once(run.clone(), Arc::clone(&range), decode))
             .await
             .map_err(|fault| fault.context(at))
     }
 
-    async fn read_run_once(
+    async fn read_run_once<T: Send + 'static>(
         &self,
         run: Range<usize>,
         range: Arc<KeyRange>,
-    ) -> Result<Vec<Vec<Entry>>, Fault> {
+        decode: Decode<T>,
+    ) -> Result<Vec<Vec<T>>, Fault> {
         let blocks = self.index.blocks().get(run.clone()).unwrap_or_default();
         let (Some(first), Some(last)) = (blocks.first(), blocks.last()) else {
             return Ok(Vec::new());
@@ -139,19 +165,15 @@ impl SpanObject {
             .get_clear(&self.at, &self.frame, start..last.bytes.end)
             .await?;
         let index = Arc::clone(&self.index);
-        let decode = move || {
+        let decode_all = move || {
             let blocks = index.blocks().get(run).unwrap_or_default();
             blocks
                 .iter()
-                .map(|block| {
-                    let mut entries = index.decode(block, slice(&bytes, start, block)?)?;
-                    entries.retain(|entry| range.contains(&entry.key));
-                    Ok(entries)
-                })
-                .filter(|batch| batch.as_ref().map_or(true, |entries| !entries.is_empty()))
+                .map(|block| decode(&index, block, slice(&bytes, start, block)?, &range))
+                .filter(|batch| batch.as_ref().map_or(true, |batch| !batch.is_empty()))
                 .collect()
         };
-        self.store.env().blocking(decode).await
+        self.store.env().blocking(decode_all).await
     }
 }
 

@@ -51,7 +51,8 @@ pub use part::{ManifestEntry, PartReader, PartSummary, PartWriter};
 pub use read_at::ReadAt;
 pub use segment::{Segment, SegmentGaps};
 pub use span_file::{
-    Block, SpanFileOptions, SpanFileReader, SpanFileSummary, SpanFileWriter, SpanIndex, SpanTail,
+    Block, GroupValues, SpanFileOptions, SpanFileReader, SpanFileSummary, SpanFileWriter,
+    SpanIndex, SpanTail,
 };
 pub use tuple_file::{
     TupleBlock, TupleDecoder, TupleFields, TupleFileOptions, TupleFileReader, TupleFileSummary,

@@ -11,6 +11,7 @@ mod reader;
 mod summary;
 mod writer;
 
+pub use block::GroupValues;
 pub use index::{Block, SpanIndex, SpanTail};
 pub use reader::SpanFileReader;
 pub use summary::SpanFileSummary;

@@ -64,6 +64,22 @@ fn read(file: &Bytes, range: KeyRange) -> Result<Vec<Entry>, Fault> {
     Ok(all)
 }
 
+/// Reads the values of a range, each with its group.
+fn read_values(file: &Bytes, range: &KeyRange) -> Result<Vec<(u32, Bytes)>, Fault> {
+    let reader = SpanFileReader::open(file.clone())?;
+    let mut all = Vec::new();
+    for block in reader.index().blocks() {
+        let stored = file.slice(block.bytes.start as usize..block.bytes.end as usize);
+        for values in reader.index().decode_values(block, stored, range)? {
+            let length: usize = values.rows.iter().map(ExactSizeIterator::len).sum();
+            assert_eq!(length, values.bytes.len(), "nothing lies between values");
+            let rows = values.rows.into_iter();
+            all.extend(rows.map(|row| (values.group, values.bytes.slice(row))));
+        }
+    }
+    Ok(all)
+}
+
 fn small(level: Option<i32>) -> SpanFileOptions {
     SpanFileOptions {
         level,
@@ -117,6 +133,31 @@ proptest! {
                 None => Some((at, at)),
                 Some((low, high)) => Some((at.min(low), at.max(high))),
             }));
+    }
+
+    #[test]
+    fn values_are_those_of_the_entries(
+        numbered in prop::collection::btree_map(
+            (0..5u32, 0..20u32),
+            prop::option::weighted(0.98, prop::collection::vec(any::<u8>(), 0..40)),
+            0..60,
+        ),
+        (start, groups) in (0..5u32, 1..6u32),
+    ) {
+        let key = |(group, number): (u32, u32)| [group.to_be_bytes(), number.to_be_bytes()].concat();
+        let rows = numbered.iter().map(|(place, value)| ((key(*place), 1, 0), value.clone()));
+        let (file, _) = write(&entries(&rows.collect()), small(Some(1)));
+        let range = KeyRange {
+            start: key((start, 0)).into(),
+            end: key((start + groups, 0)).into(),
+        };
+        let inside = numbered.range((start, 0)..(start + groups, 0));
+        let expected = inside.map(|((group, _), value)| match value {
+            Some(value) => Ok((*group, Bytes::from(value.clone()))),
+            None => Err(ErrorCode::Corrupted),
+        });
+        let read = read_values(&file, &range).map_err(|fault| fault.code);
+        prop_assert_eq!(read, expected.collect::<Result<Vec<_>, _>>());
     }
 
     #[test]

@@ -1,13 +1,17 @@
 //! The encoding of a block: entries with prefix-compressed keys and delta-coded positions.
 
 use bytes::Bytes;
-use holdfast_types::{Fault, Position, PositionKind};
+use holdfast_types::{Fault, KeyRange, Position, PositionKind};
+use std::fmt;
 use std::ops::Range;
 
 use super::WHAT;
-use crate::entry::{Change, Entry};
+use crate::entry::{Change, Entry, order};
 use crate::wire::{Decoder, Encoder, corrupted};
 use crate::{MAX_KEY_LENGTH, MAX_VALUE_LENGTH};
+
+/// The length of an entry without a key and a value: five varints.
+const MIN_ENTRY_LENGTH: usize = 5;
 
 /// Encodes the entries of one block.
 #[derive(Debug, Default)]
@@ -84,17 +88,102 @@ fn unzigzag(coded: u64) -> u64 {
     (coded >> 1) ^ (coded & 1).wrapping_neg()
 }
 
+/// The values of consecutive rows whose keys start with the same four bytes.
+#[derive(Clone, PartialEq, Eq)]
+pub struct GroupValues {
+    /// The start of the keys (u32 BE).
+    pub group: u32,
+    /// The values, one after the other.
+    pub bytes: Bytes,
+    /// The byte range of each value.
+    pub rows: Vec<Range<usize>>,
+}
+
+impl fmt::Debug for GroupValues {
+    /// Omits the values, so that row data is never logged.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "GroupValues({}, {} rows)", self.group, self.rows.len())
+    }
+}
+
+/// An entry, as byte ranges of its block's keys and of the block itself.
+struct Version {
+    key: Range<usize>,
+    position: Position,
+    value: Option<Range<usize>>,
+}
+
+/// A block whose entries are known to be well-formed and in order.
+pub(super) struct DecodedBlock {
+    block: Bytes,
+    keys: Bytes,
+    versions: Vec<Version>,
+}
+
+impl DecodedBlock {
+    fn key(&self, version: &Version) -> &[u8] {
+        self.keys.get(version.key.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn first_key(&self) -> Option<&[u8]> {
+        self.versions.first().map(|first| self.key(first))
+    }
+
+    /// Returns the entries. Values are slices of the block, not copies.
+    pub(super) fn into_entries(self) -> Vec<Entry> {
+        let change = |range| Change::Put(self.block.slice(range));
+        let entries = self.versions.into_iter().map(|version| Entry {
+            key: self.keys.slice(version.key),
+            position: version.position,
+            change: version.value.map_or(Change::Delete, change),
+        });
+        entries.collect()
+    }
+
+    /// Joins the values of each group within a key range.
+    pub(super) fn values(&self, range: &KeyRange) -> Result<Vec<GroupValues>, Fault> {
+        let mut all = Vec::with_capacity(self.block.len());
+        let mut groups: Vec<(u32, usize, Vec<Range<usize>>)> = Vec::new();
+        for version in &self.versions {
+            let key = self.key(version);
+            if !range.contains(key) {
+                continue;
+            }
+            let value = (version.value.clone()).and_then(|value| self.block.get(value));
+            let (Some(group), Some(value)) = (key.first_chunk(), value) else {
+                return Err(corrupted(WHAT, "a numbered row lacks its key or its value"));
+            };
+            let group = u32::from_be_bytes(*group);
+            if groups.last().is_none_or(|(last, ..)| *last != group) {
+                groups.push((group, all.len(), Vec::new()));
+            }
+            if let Some((_, start, rows)) = groups.last_mut() {
+                let offset = all.len().saturating_sub(*start);
+                rows.push(offset..offset.saturating_add(value.len()));
+            }
+            all.extend_from_slice(value);
+        }
+        let all = Bytes::from(all);
+        let groups = groups.into_iter().map(|(group, start, rows)| {
+            let length = rows.last().map_or(0, |last| last.end);
+            let bytes = all.slice(start..start.saturating_add(length));
+            GroupValues { group, bytes, rows }
+        });
+        Ok(groups.collect())
+    }
+}
+
 /// Decodes a decompressed block, and checks the order of its entries and their count against the
-/// index. Values are slices of the block, not copies.
+/// index.
 pub(super) fn decode(
-    block: &Bytes,
+    block: Bytes,
     expected: u32,
     positions: PositionKind,
-) -> Result<Vec<Entry>, Fault> {
+) -> Result<DecodedBlock, Fault> {
     let total = block.len();
-    let mut decoder = Decoder::new(block, WHAT);
+    let mut decoder = Decoder::new(&block, WHAT);
     let mut keys = KeyBuffer::default();
-    let mut versions: Vec<(Range<usize>, Position, Option<Range<usize>>)> = Vec::new();
+    let mut versions = Vec::with_capacity((expected as usize).min(total / MIN_ENTRY_LENGTH));
     let mut major = 0u64;
     while decoder.remaining() > 0 {
         let shared = usize::try_from(decoder.varint()?).unwrap_or(usize::MAX);
@@ -116,22 +205,27 @@ pub(super) fn decode(
                 Some(start..start.saturating_add(length))
             }
         };
-        versions.push((key, position, value));
+        versions.push(Version {
+            key,
+            position,
+            value,
+        });
     }
     if versions.len() as u64 != u64::from(expected) {
         return Err(decoder.damaged("a block's row count does not match the index"));
     }
     let keys = Bytes::from(keys.buffer);
-    let entries: Vec<Entry> = versions
-        .into_iter()
-        .map(|(key, position, value)| Entry {
-            key: keys.slice(key),
-            position,
-            change: value.map_or(Change::Delete, |range| Change::Put(block.slice(range))),
-        })
-        .collect();
-    if entries.is_sorted_by(|left, right| left.file_order(right).is_lt()) {
-        Ok(entries)
+    let decoded = DecodedBlock {
+        block,
+        keys,
+        versions,
+    };
+    let is_before = |left: &Version, right: &Version| {
+        let (left_key, right_key) = (decoded.key(left), decoded.key(right));
+        order(left_key, left.position, right_key, right.position).is_lt()
+    };
+    if decoded.versions.is_sorted_by(is_before) {
+        Ok(decoded)
     } else {
         Err(corrupted(WHAT, "rows of a block are out of order"))
     }

@@ -5,7 +5,8 @@ use holdfast_types::{ByteCount, Fault, KeyRange, Position, PositionKind, RowCoun
 use std::fmt;
 use std::ops::Range;
 
-use super::{FORM, MAX_BLOCK_LENGTH, WHAT, block, version_for};
+use super::block::{self, DecodedBlock, GroupValues};
+use super::{FORM, MAX_BLOCK_LENGTH, WHAT, version_for};
 use crate::MAX_KEY_LENGTH;
 use crate::entry::Entry;
 use crate::indexed_file::{Codec, HEADER_LENGTH, TRAILER_LENGTH, Trailer, checksum};
@@ -197,6 +198,24 @@ impl SpanIndex {
     /// # Errors
     /// `Corrupted` if the bytes do not match the block.
     pub fn decode(&self, block: &Block, stored: Bytes) -> Result<Vec<Entry>, Fault> {
+        Ok(self.verify(block, stored)?.into_entries())
+    }
+
+    /// Like [`SpanIndex::decode`], but returns only the values within a key range. This is much
+    /// cheaper for many short rows.
+    ///
+    /// # Errors
+    /// `Corrupted` also if the range has a deletion, or a key of less than four bytes.
+    pub fn decode_values(
+        &self,
+        block: &Block,
+        stored: Bytes,
+        range: &KeyRange,
+    ) -> Result<Vec<GroupValues>, Fault> {
+        self.verify(block, stored)?.values(range)
+    }
+
+    fn verify(&self, block: &Block, stored: Bytes) -> Result<DecodedBlock, Fault> {
         if checksum(&stored) != block.checksum {
             return Err(corrupted(WHAT, "the checksum of a block does not match"));
         }
@@ -210,9 +229,9 @@ impl SpanIndex {
             return Err(corrupted(WHAT, "a block's length does not match the index"));
         }
         let rows = u32::try_from(block.rows.0).unwrap_or(u32::MAX);
-        let entries = block::decode(&raw, rows, self.kind)?;
-        if entries.first().map(|entry| &entry.key) == Some(&block.first_key) {
-            Ok(entries)
+        let decoded = block::decode(raw, rows, self.kind)?;
+        if decoded.first_key() == Some(&block.first_key) {
+            Ok(decoded)
         } else {
             Err(corrupted(
                 WHAT,

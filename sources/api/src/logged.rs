@@ -232,6 +232,15 @@ pub trait LayerReader: Send + Sync {
         names: &[String],
         range: KeyRange,
     ) -> BoxStream<'static, Result<RowBatch, Fault>>;
+
+    /// Streams the values of an object of [`NumberedRows`] within a key range, each block with its
+    /// group. A group may have several blocks.
+    fn numbered_rows(
+        &self,
+        layer: usize,
+        name: &str,
+        range: KeyRange,
+    ) -> BoxStream<'static, Result<(u32, TupleBlock), Fault>>;
 }
 
 impl Debug for dyn LayerReader {

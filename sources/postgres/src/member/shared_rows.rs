@@ -4,16 +4,14 @@
 //! A row's key is its relation's OID and its index in the relation (u32 BE each). Its value is the
 //! row in `COPY` format. All rows of a relation are in one object, and relations are sorted by OID.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use holdfast_source::{Change, LayerReader, LayerWriter, NumberedRows, Row, RowBatch, TupleBlock};
+use holdfast_source::{LayerReader, LayerWriter, NumberedRows, TupleBlock};
 use holdfast_types::{ErrorCode, Fault, Position};
-use std::collections::BTreeMap;
-use std::ops::Range;
 
 use super::catalog::last_before;
-use super::rows::{relation_of, relation_range};
+use super::rows::relation_range;
 use crate::copy::rows_of;
 use crate::layout::{Lsn, Oid};
 
@@ -131,64 +129,6 @@ pub(super) fn blocks(
     name: &str,
     relation: Oid,
 ) -> BoxStream<'static, Result<TupleBlock, Fault>> {
-    let batches = layer_reader.rows(layer, &[name.to_owned()], relation_range(relation));
-    batches.map(|batch| block(&batch?)).boxed()
-}
-
-/// Joins a relation's rows into one block.
-fn block(batch: &[Row]) -> Result<TupleBlock, Fault> {
-    let mut gathered = RowBuffer::default();
-    for row in batch {
-        gathered.push(row)?;
-    }
-    Ok(gathered.into_block())
-}
-
-/// Joins the rows of each relation into one block.
-pub(super) async fn divide(
-    mut batches: BoxStream<'_, Result<RowBatch, Fault>>,
-) -> Result<BTreeMap<Oid, TupleBlock>, Fault> {
-    let mut relations: Vec<(Oid, RowBuffer)> = Vec::new();
-    while let Some(batch) = batches.try_next().await? {
-        for row in batch {
-            let relation = relation_of(&row)?;
-            if relations.last().is_none_or(|(last, _)| *last != relation) {
-                relations.push((relation, RowBuffer::default()));
-            }
-            if let Some((_, gathered)) = relations.last_mut() {
-                gathered.push(&row)?;
-            }
-        }
-    }
-    let blocks = relations.into_iter();
-    Ok(blocks.map(|(oid, rows)| (oid, rows.into_block())).collect())
-}
-
-/// Rows that wait to be written.
-#[derive(Default)]
-struct RowBuffer {
-    bytes: BytesMut,
-    rows: Vec<Range<usize>>,
-}
-
-impl RowBuffer {
-    fn push(&mut self, row: &Row) -> Result<(), Fault> {
-        let Change::Put(value) = &row.change else {
-            return Err(Fault::new(
-                ErrorCode::Corrupted,
-                "an object shared by several relations contains a deletion",
-            ));
-        };
-        let start = self.bytes.len();
-        self.bytes.extend_from_slice(value);
-        self.rows.push(start..self.bytes.len());
-        Ok(())
-    }
-
-    fn into_block(self) -> TupleBlock {
-        TupleBlock {
-            bytes: self.bytes.freeze(),
-            rows: self.rows,
-        }
-    }
+    let blocks = layer_reader.numbered_rows(layer, name, relation_range(relation));
+    blocks.map_ok(|(_, block)| block).boxed()
 }

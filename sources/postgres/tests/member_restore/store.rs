@@ -241,6 +241,15 @@ impl LayerReader for Store {
         stream::iter(blocks).boxed()
     }
 
+    fn numbered_rows(
+        &self,
+        layer: usize,
+        name: &str,
+        range: KeyRange,
+    ) -> BoxStream<'static, Result<(u32, TupleBlock), Fault>> {
+        numbered::without_keys(LayerReader::rows(self, layer, &[name.to_owned()], range))
+    }
+
     fn rows(
         &self,
         layer: usize,

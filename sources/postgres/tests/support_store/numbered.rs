@@ -1,7 +1,10 @@
 //! Stores numbered rows like any others.
 
 use bytes::Bytes;
-use holdfast_source::{Change, NumberedRows, Row, RowBatch};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use holdfast_source::{Change, NumberedRows, Row, RowBatch, TupleBlock};
+use holdfast_types::Fault;
 
 /// Returns each row with its key.
 pub(crate) fn with_keys(rows: &[NumberedRows]) -> RowBatch {
@@ -14,4 +17,32 @@ pub(crate) fn with_keys(rows: &[NumberedRows]) -> RowBatch {
         }));
     }
     batch
+}
+
+/// Joins the values of each group in each batch.
+pub(crate) fn without_keys(
+    batches: BoxStream<'static, Result<RowBatch, Fault>>,
+) -> BoxStream<'static, Result<(u32, TupleBlock), Fault>> {
+    let group = |row: &Row| u32::from_be_bytes(*row.key.first_chunk().expect("a group"));
+    let blocks = batches.map_ok(move |batch| {
+        let groups = batch.chunk_by(|left, right| group(left) == group(right));
+        let blocks: Vec<_> = groups
+            .map(|rows| Ok((group(&rows[0]), joined(rows))))
+            .collect();
+        stream::iter(blocks)
+    });
+    blocks.try_flatten().boxed()
+}
+
+fn joined(group: &[Row]) -> TupleBlock {
+    let (mut bytes, mut rows) = (Vec::new(), Vec::new());
+    for row in group {
+        let Change::Put(value) = &row.change else {
+            panic!("a numbered row is deleted");
+        };
+        rows.push(bytes.len()..bytes.len() + value.len());
+        bytes.extend_from_slice(value);
+    }
+    let bytes = bytes.into();
+    TupleBlock { bytes, rows }
 }

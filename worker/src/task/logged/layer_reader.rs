@@ -4,13 +4,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use holdfast_format::TupleRows;
+use holdfast_collection::CollectionStore;
+use holdfast_format::{GroupValues, TupleRows};
 use holdfast_source::{
     LayerReader, LogReader, LoggedBackup, LoggedRestore, Notes, Row, RowBatch, TupleBlock,
 };
 use holdfast_types::{
     BackupSpec, ByteCount, DatabaseName, ErrorCode, Fault, HoldUse, JobId, JobOptions, KeyRange,
-    LayerPath, MemberName, Position, RelationId, RestoreSpec,
+    LayerPath, MemberName, ObjectRef, Position, RelationId, RestoreSpec,
 };
 use std::sync::Arc;
 
@@ -77,19 +78,44 @@ impl JobLayerReader {
         layer.map_or_else(|| LayerPath::full(""), |layer| layer.manifest.path.clone())
     }
 
+    /// Finds a named object of a layer, and the store that can read it.
+    async fn locate(
+        &self,
+        layer: usize,
+        name: &str,
+    ) -> Result<(CollectionStore, LayerPath, ObjectRef), Fault> {
+        let layer_member = self.layers.layer_member(layer, &self.member)?;
+        let object = self.layers.one_named(layer_member, name).await?;
+        let path = self.path(layer);
+        let store = self.layers.store.of_member(&path, layer_member.member);
+        Ok((store.await?, path, object))
+    }
+
+    async fn numbered_blocks(
+        self,
+        layer: usize,
+        name: String,
+        range: KeyRange,
+    ) -> Result<BoxStream<'static, Result<(u32, TupleBlock), Fault>>, Fault> {
+        self.gate.check()?;
+        let (store, path, object) = self.locate(layer, &name).await?;
+        let batches = store.open_span(&path, &object).await?.read_values(range);
+        let groups = batches.map_ok(|batch| stream::iter(batch).map(Ok::<_, Fault>));
+        let blocks = groups.try_flatten().map(move |values| {
+            self.gate.check()?;
+            let GroupValues { group, bytes, rows } = values?;
+            self.activity.read(bytes.len() as u64);
+            Ok((group, TupleBlock { bytes, rows }))
+        });
+        Ok(blocks.boxed())
+    }
+
     async fn tuple_blocks(
         self,
         layer: usize,
         name: String,
     ) -> Result<BoxStream<'static, Result<TupleBlock, Fault>>, Fault> {
-        let layer_member = self.layers.layer_member(layer, &self.member)?;
-        let object = self.layers.one_named(layer_member, &name).await?;
-        let path = self.path(layer);
-        let store = self
-            .layers
-            .store
-            .of_member(&path, layer_member.member)
-            .await?;
+        let (store, path, object) = self.locate(layer, &name).await?;
         let opened = store.open_tuples(&path, &object).await?;
         let (gate, activity) = (self.gate.clone(), self.activity.clone());
         let blocks = opened.read().map(move |rows| {
@@ -147,14 +173,7 @@ impl LayerReader for JobLayerReader {
 
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault> {
         self.gate.check()?;
-        let layer_member = self.layers.layer_member(layer, &self.member)?;
-        let object = self.layers.one_named(layer_member, name).await?;
-        let path = self.path(layer);
-        let store = self
-            .layers
-            .store
-            .of_member(&path, layer_member.member)
-            .await?;
+        let (store, path, object) = self.locate(layer, name).await?;
         store.read_catalog(&path, &object).await
     }
 
@@ -200,6 +219,16 @@ impl LayerReader for JobLayerReader {
             });
             Ok::<_, Fault>(rows)
         };
+        stream::once(opening).try_flatten().boxed()
+    }
+
+    fn numbered_rows(
+        &self,
+        layer: usize,
+        name: &str,
+        range: KeyRange,
+    ) -> BoxStream<'static, Result<(u32, TupleBlock), Fault>> {
+        let opening = self.clone().numbered_blocks(layer, name.to_owned(), range);
         stream::once(opening).try_flatten().boxed()
     }
 }

@@ -165,6 +165,15 @@ mod tests {
         ) -> BoxStream<'static, Result<RowBatch, Fault>> {
             stream::empty().boxed()
         }
+
+        fn numbered_rows(
+            &self,
+            _layer: usize,
+            _name: &str,
+            _range: KeyRange,
+        ) -> BoxStream<'static, Result<(u32, TupleBlock), Fault>> {
+            stream::empty().boxed()
+        }
     }
 
     /// A commit record may follow one with a later time, even one in the previous object. Nothing

@@ -5,6 +5,7 @@
 //! BE).
 
 use bytes::Bytes;
+use futures::{TryStreamExt, try_join};
 use holdfast_source::{LayerReader, LoadProgress, LoggedRelation, LoggedRestore, TupleBlock};
 use holdfast_types::{
     ByteCount, Fault, KeyRange, Position, Relation, RelationId, RowCount, RowSum, TableName,
@@ -19,7 +20,6 @@ use crate::fingerprint::RowForms;
 use crate::layout::{Handling, Layout, Oid, WholeReason};
 use crate::member::catalog::{relation_id, to_json};
 use crate::member::rows::relation_range;
-use crate::member::shared_rows;
 use crate::restore::{
     LoadOutcome, LoadTarget, RowBlock, TableRows, load_together, prefer_fast_compression,
 };
@@ -297,14 +297,14 @@ impl GroupLoader<'_> {
         }
         let layouts = relations.iter().map(|relation| &relation.layout);
         let tables: Vec<(&Layout, &LoadTarget)> = layouts.zip(&targets).collect();
-        let forms = RowForms::read_all(&self.session, &tables).await?;
-        let bases = self.bases(group).await?;
+        let forms = RowForms::read_all(&self.session, &tables);
+        let (forms, mut bases) = try_join!(forms, self.bases(group))?;
         let (mut loaded, mut notes) = (GroupTotals::default(), Vec::new());
         let mut rows = Vec::with_capacity(targets.len());
         for ((relation, target), forms) in relations.iter().zip(targets).zip(forms) {
-            let base = bases.get(&relation.layout.oid);
+            let base = bases.remove(&relation.layout.oid).unwrap_or_default();
+            loaded.read += base.iter().map(|it| it.bytes.len() as u64).sum::<u64>();
             let (blocks, sum) = self.rows_of(relation, base, forms).await?;
-            loaded.read += base.map_or(0, |base| base.bytes.len() as u64);
             loaded.sum.merge(&sum);
             let note = String::from_utf8(to_json(&sum)?.into());
             let note = note.map_err(|_| broken("a checksum is not valid text"))?;
@@ -326,8 +326,8 @@ impl GroupLoader<'_> {
     /// Reads the base rows of a group's tables. Each shared object is read once for each run of
     /// consecutive tables. The range may also contain obsolete rows of tables that were later
     /// truncated or copied again.
-    async fn bases(&self, group: &LoadGroup<'_>) -> Result<BTreeMap<Oid, TupleBlock>, Fault> {
-        let mut found = BTreeMap::new();
+    async fn bases(&self, group: &LoadGroup<'_>) -> Result<BTreeMap<Oid, Vec<TupleBlock>>, Fault> {
+        let mut found: BTreeMap<Oid, Vec<TupleBlock>> = BTreeMap::new();
         let mut runs: Vec<TableRun> = Vec::new();
         for relation in &group.relations {
             let oid = relation.layout.oid;
@@ -357,11 +357,12 @@ impl GroupLoader<'_> {
                 start: relation_range(*first).start,
                 end: relation_range(*last).end,
             };
-            let object = std::slice::from_ref(&run.object);
-            let rows = self.layer_reader.rows(run.layer, object, range);
-            let mut tables = shared_rows::divide(rows).await?;
-            tables.retain(|oid, _| run.tables.contains(oid));
-            found.append(&mut tables);
+            let mut blocks = (self.layer_reader).numbered_rows(run.layer, &run.object, range);
+            while let Some((table, block)) = blocks.try_next().await? {
+                if run.tables.contains(&Oid(table)) {
+                    found.entry(Oid(table)).or_default().push(block);
+                }
+            }
         }
         Ok(found)
     }
@@ -370,7 +371,7 @@ impl GroupLoader<'_> {
     async fn rows_of(
         &self,
         relation: &SelectedRelation,
-        base: Option<&TupleBlock>,
+        base: Vec<TupleBlock>,
         forms: RowForms,
     ) -> Result<(Vec<RowBlock>, RowSum), Fault> {
         let (job, layer_reader) = (self.restore.job, self.layer_reader);
@@ -378,10 +379,10 @@ impl GroupLoader<'_> {
             .restorer
             .changed(job, self.database, relation, layer_reader);
         let changed: Option<Arc<RelationChanges>> = changed.await?;
-        let (base, columns) = (base.cloned(), relation.layout.columns.len());
+        let columns = relation.layout.columns.len();
         let work = move || {
             let (mut blocks, mut sum) = (Vec::new(), RowSum::default());
-            if let Some(TupleBlock { bytes, rows }) = &base {
+            for TupleBlock { bytes, rows } in &base {
                 blocks.push(match &changed {
                     Some(changed) => changed.filter(bytes, rows, &forms, &mut sum)?,
                     None => unchanged(bytes, rows, columns, &forms, &mut sum)?,
