@@ -268,8 +268,8 @@ enum RelationState {
     Changed(LayoutChange),
 }
 
-/// Compares the relation with its plan, both in the snapshot and as it is now. The lock keeps it
-/// that way.
+/// Compares the relation in the snapshot with its plan. Its file and its column names must also be
+/// the same now, and the lock keeps them that way.
 async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fault> {
     let sql = format!(
         "SELECT count(*), coalesce(min(c.relfilenode), 0),
