@@ -64,8 +64,13 @@ impl HoldNames {
             ));
         }
         Ok(Self {
-            slot: format!("{PREFIX}{tag}_{database}"),
+            slot: format!("{}{database}", Self::slot_prefix(tag)),
             publication: format!("{PREFIX}{tag}"),
         })
+    }
+
+    /// Returns the prefix that the slots of a hold have in all databases.
+    fn slot_prefix(tag: &str) -> String {
+        format!("{PREFIX}{tag}_")
     }
 }

@@ -32,8 +32,6 @@ const CONCURRENT_DATABASE_CHECKS: usize = 3;
 /// The parameters of a preflight check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// The databases of the backup, or `None` for all that hold user data.
-    pub databases: Option<Vec<String>>,
     /// The objects that the backup covers. Findings about other relations are irrelevant, except
     /// for privileges that the whole schema needs.
     pub target: Target,
@@ -52,7 +50,6 @@ pub struct Request {
 impl Default for Request {
     fn default() -> Self {
         Self {
-            databases: None,
             target: Target::Source,
             has_exclusions: false,
             continued: Vec::new(),
@@ -62,19 +59,24 @@ impl Default for Request {
     }
 }
 
-/// Checks a member.
+/// Checks a member with the named databases. `None` stands for all that hold user data.
 ///
 /// # Errors
 /// Fails only if the check cannot run: the server is unreachable, the role is rejected, or a
 /// requested database does not exist. Everything else is a finding.
-pub async fn check(env: &Env, dsn: &Dsn, request: &Request) -> Result<Report, Fault> {
+pub async fn check(
+    env: &Env,
+    dsn: &Dsn,
+    names: Option<&[&str]>,
+    request: &Request,
+) -> Result<Report, Fault> {
     let session = Session::connect(env, dsn, Purpose::Control).await?;
-    let chosen = choose(databases(&session).await?, request)?;
+    let chosen = choose(databases(&session).await?, names)?;
     check_with(env, dsn, &session, &chosen, request, &drop).await
 }
 
-/// Like [`check`], over an open session and for `databases` instead of those in the request.
-/// `reuse` receives the sessions that the check opens, after their use.
+/// Like [`check`], over an open session. `reuse` receives the sessions that the check opens, after
+/// their use.
 pub(crate) async fn check_with(
     env: &Env,
     dsn: &Dsn,
@@ -117,8 +119,8 @@ pub(crate) async fn check_with(
     Ok(report)
 }
 
-fn choose(present: Vec<Database>, request: &Request) -> Result<Vec<Database>, Fault> {
-    let Some(requested) = &request.databases else {
+fn choose(present: Vec<Database>, names: Option<&[&str]>) -> Result<Vec<Database>, Fault> {
+    let Some(requested) = names else {
         return Ok(present.into_iter().filter(Database::is_ordinary).collect());
     };
     let missing = requested
@@ -129,6 +131,6 @@ fn choose(present: Vec<Database>, request: &Request) -> Result<Vec<Database>, Fa
     }
     Ok(present
         .into_iter()
-        .filter(|database| requested.contains(&database.name))
+        .filter(|database| requested.contains(&database.name.as_str()))
         .collect())
 }

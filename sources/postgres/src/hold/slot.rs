@@ -3,7 +3,7 @@
 use holdfast_types::{ErrorCode, Fault};
 use tokio_postgres::types::ToSql;
 
-use super::{HoldNames, PREFIX};
+use super::HoldNames;
 use crate::exact::parse_lsn;
 use crate::layout::Lsn;
 use crate::replication::SystemIdentity;
@@ -225,7 +225,9 @@ pub async fn release(session: &Session, names: &HoldNames) -> Result<(), Fault> 
 pub(crate) async fn has_slots(session: &Session, tag: &str) -> Result<bool, Fault> {
     const SLOTS: &str = "SELECT FROM pg_catalog.pg_replication_slots
         WHERE pg_catalog.starts_with(slot_name::text, $1)";
-    let rows = session.query(SLOTS, &[&format!("{PREFIX}{tag}_")]).await?;
+    let rows = session
+        .query(SLOTS, &[&HoldNames::slot_prefix(tag)])
+        .await?;
     Ok(!rows.is_empty())
 }
 

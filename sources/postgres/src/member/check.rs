@@ -18,7 +18,7 @@ pub(super) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault>
         connections: throttle::max_member_sessions(&member.limits),
         ..Request::default()
     };
-    let report = preflight::check(&member.env, &member.dsn, &request).await?;
+    let report = preflight::check(&member.env, &member.dsn, None, &request).await?;
     let (major, minor) = (report.version / 10_000, report.version % 10_000);
     let (word, mode) = mode(&report);
     let mut findings = vec![tool(member, major).await?];

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The directories where distributions install each major version: the parent of the version
 /// directories, and the path within each.
 const VERSIONED: [(&str, &str); 5] = [
-    ("/usr/lib/postgresql", "bin"),
+    (DEBIAN, "bin"),
     ("/usr/local/lib/postgresql", "bin"),
     ("/opt/homebrew/opt", "bin"),
     ("/usr/local/opt", "bin"),
@@ -24,8 +24,12 @@ const PLAIN: [&str; 4] = [
     "/opt/bin",
 ];
 
-/// The parent of the Red Hat family's directories, such as `/usr/pgsql-16/bin`.
-const RED_HAT: &str = "/usr";
+/// The parent of Debian's directories, such as `/usr/lib/postgresql/16/bin`.
+const DEBIAN: &str = "/usr/lib/postgresql";
+
+/// The parent of the Red Hat family's directories, such as `/usr/pgsql-16/bin`, and the prefix of
+/// their names.
+const RED_HAT: (&str, &str) = ("/usr", "pgsql-");
 
 /// How long a program may take to print its version.
 const VERSION_DEADLINE: Duration = Duration::from_secs(10);
@@ -115,9 +119,10 @@ async fn directories(env: &Env, preferred: Option<&str>) -> Vec<String> {
                     found.push(format!("{parent}/{name}/{below}"));
                 }
             }
-            for name in disk.list(RED_HAT).unwrap_or_default() {
-                if name.starts_with("pgsql-") {
-                    found.push(format!("{RED_HAT}/{name}/bin"));
+            let (parent, prefix) = RED_HAT;
+            for name in disk.list(parent).unwrap_or_default() {
+                if name.starts_with(prefix) {
+                    found.push(format!("{parent}/{name}/bin"));
                 }
             }
             found
@@ -146,10 +151,11 @@ fn without_duplicates(list: Vec<String>) -> Vec<String> {
 /// Returns the major version in the name of a directory of Debian's or Red Hat's packages. This
 /// avoids starting the pg_dump of every installed version.
 fn packaged_version(directory: &str) -> Option<u32> {
-    let versioned = directory.strip_suffix("/bin")?;
-    let number = ["/usr/lib/postgresql/", "/usr/pgsql-"]
+    let (parent, name) = directory.strip_suffix("/bin")?.rsplit_once('/')?;
+    let (_, prefix) = [(DEBIAN, ""), RED_HAT]
         .into_iter()
-        .find_map(|prefix| versioned.strip_prefix(prefix))?;
+        .find(|(of, _)| *of == parent)?;
+    let number = name.strip_prefix(prefix)?;
     number.parse().ok()
 }
 

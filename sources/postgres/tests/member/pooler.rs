@@ -119,11 +119,7 @@ async fn a_pooler_that_shares_connections_is_refused() {
     let dsn = format!("postgres://postgres@127.0.0.1:{port}/postgres")
         .parse()
         .expect("a connection string");
-    let request = Request {
-        databases: Some(Vec::new()),
-        ..Request::default()
-    };
-    let report = match check(&env(), &dsn, &request).await {
+    let report = match check(&env(), &dsn, Some(&[]), &Request::default()).await {
         Ok(report) => report,
         // It may fail earlier if two clients prepare statements under the same name.
         Err(fault) => panic!("{fault}"),

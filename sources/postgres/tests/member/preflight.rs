@@ -1,18 +1,17 @@
+use holdfast_postgres::dsn::Dsn;
 use holdfast_postgres::layout::{Handling, WholeReason};
 use holdfast_postgres::preflight::{Finding, Mode, Report, Request, Severity, check};
 use holdfast_postgres_testing::{Options, Server, connect};
+use holdfast_types::Fault;
 
 use crate::{dsn, dsn_as, env};
 
-fn only(database: &str) -> Request {
-    Request {
-        databases: Some(vec![database.to_owned()]),
-        ..Request::default()
-    }
+async fn check_only(dsn: &Dsn, database: &str) -> Result<Report, Fault> {
+    check(&env(), dsn, Some(&[database]), &Request::default()).await
 }
 
 async fn look(server: &Server, role: &str, database: &str) -> Report {
-    check(&env(), &dsn_as(server, role, database), &only(database))
+    check_only(&dsn_as(server, role, database), database)
         .await
         .expect("a report")
 }
@@ -57,9 +56,7 @@ async fn a_role_without_rights_is_told_what_it_lacks() {
         .dsn_as("poor%20role", &database)
         .parse()
         .expect("a connection string");
-    let report = check(&env(), &escaped, &only(&database))
-        .await
-        .expect("a report");
+    let report = check_only(&escaped, &database).await.expect("a report");
     assert_eq!(report.mode, Mode::Snapshot, "{report}");
     assert!(
         report
@@ -93,9 +90,7 @@ async fn a_role_without_rights_is_told_what_it_lacks() {
     assert_eq!(about(&report, "large objects").len(), 2, "{report}");
 
     mend(server, &database, &report);
-    let report = check(&env(), &escaped, &only(&database))
-        .await
-        .expect("a report");
+    let report = check_only(&escaped, &database).await.expect("a report");
     assert_eq!(report.mode, Mode::Log, "{report}");
     assert_eq!(report.blocking().count(), 0, "{report}");
     let database_report = report.databases.first().expect("one database");
@@ -108,9 +103,7 @@ async fn a_role_without_rights_is_told_what_it_lacks() {
     };
     assert_eq!(handling("open"), Handling::Whole(WholeReason::NotOwner));
     server.psql(&database, "GRANT owner TO \"poor role\"");
-    let report = check(&env(), &escaped, &only(&database))
-        .await
-        .expect("a report");
+    let report = check_only(&escaped, &database).await.expect("a report");
     let open = report.databases[0]
         .relations
         .iter()
@@ -150,7 +143,7 @@ async fn what_is_handled_is_told() {
     // full copy.
     assert_eq!(about(&report, "public.odd").len(), 4, "{report}");
     // If no database is named, all are checked. A missing one is an error.
-    let report = check(&env(), &dsn(server, &database), &Request::default())
+    let report = check(&env(), &dsn(server, &database), None, &Request::default())
         .await
         .expect("a report");
     assert!(report.databases.iter().any(|found| found.name == database));
@@ -160,14 +153,14 @@ async fn what_is_handled_is_told() {
             .iter()
             .any(|found| found.name.starts_with("template"))
     );
-    check(&env(), &dsn(server, &database), &only("nowhere"))
+    check_only(&dsn(server, &database), "nowhere")
         .await
         .expect_err("no such database");
     let wanted = Request {
         snapshot_mode: true,
-        ..only(&database)
+        ..Request::default()
     };
-    let report = check(&env(), &dsn(server, &database), &wanted)
+    let report = check(&env(), &dsn(server, &database), Some(&[&database]), &wanted)
         .await
         .expect("a report");
     assert_eq!(report.mode, Mode::Snapshot);

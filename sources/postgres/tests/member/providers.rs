@@ -20,7 +20,7 @@ async fn a_server_older_than_14_is_refused() {
         "{fault}"
     );
     assert!(fault.hint.is_some(), "{fault}");
-    let fault = check(&env(), &dsn(&server, "postgres"), &Request::default()).await;
+    let fault = check(&env(), &dsn(&server, "postgres"), None, &Request::default()).await;
     let fault = fault.expect_err("too old");
     assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
 }
@@ -100,6 +100,7 @@ async fn advice_is_the_providers_own() {
         let report = check(
             &env(),
             &dsn_as(&server, "backup", "postgres"),
+            None,
             &Request::default(),
         )
         .await

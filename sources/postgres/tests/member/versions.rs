@@ -28,7 +28,7 @@ async fn every_version_goes_the_whole_way() {
              CREATE TABLE keyless (a int); INSERT INTO keyed VALUES (1, '{ok}'); INSERT INTO keyless VALUES (1)",
         );
         let (env, dsn) = (env(), dsn(&server, "postgres"));
-        let report = check(&env, &dsn, &Request::default())
+        let report = check(&env, &dsn, None, &Request::default())
             .await
             .expect("a report");
         assert_eq!(
