@@ -16,7 +16,7 @@ use crate::fold::{Entry, FoldedRows, LastTruncation, NetChanges, Op, Sorter, Ver
 use crate::identifier::Spelling;
 use crate::key::Key;
 use crate::layout::{Layout, Lsn, Oid};
-use crate::pages::holds_lock;
+use crate::pages::{has_columns, holds_lock};
 use crate::planning::set_path;
 use crate::session::{STATEMENT_DEADLINE, Session, fault, is_permanent_read_error};
 use crate::tuple::{Field, Tuple};
@@ -103,7 +103,7 @@ pub fn replaced(
 /// full.
 ///
 /// # Errors
-/// [`ErrorCode::HistoryGone`] if a relation was truncated, rewritten, renamed or dropped after the
+/// [`ErrorCode::HistoryGone`] if a relation was truncated, altered or dropped after the
 /// snapshot, which then no longer sees its rows. The fold is lost, so take a newer snapshot and
 /// read the window again. Otherwise, any server error.
 pub async fn fix_up(
@@ -196,8 +196,8 @@ pub async fn check_file_node(session: &Session, layout: &Layout) -> Result<(), F
     Err(moved(layout))
 }
 
-/// Locks a relation against operations that remove rows from a snapshot, checks that none has
-/// occurred, and sets the search path for querying it.
+/// Locks a relation against operations that remove rows from a snapshot or rename columns, checks
+/// that none has occurred, and sets the search path for querying it.
 async fn lock(session: &Session, layout: &Layout) -> Result<(), Fault> {
     let name = session.spelling().qualified(&layout.schema, &layout.name);
     let locked = session
@@ -208,6 +208,9 @@ async fn lock(session: &Session, layout: &Layout) -> Result<(), Fault> {
         Err(fault) => Err(fault.context(layout.display_name())),
         Ok(()) => {
             check_file_node(session, layout).await?;
+            if !has_columns(session, layout).await? {
+                return Err(moved(layout));
+            }
             set_path(session, layout.oid).await
         }
     }
@@ -217,7 +220,7 @@ fn moved(layout: &Layout) -> Fault {
     Fault::new(
         ErrorCode::HistoryGone,
         format!(
-            "{} was truncated, rewritten, renamed or dropped after its snapshot was taken",
+            "{} was truncated, altered or dropped after its snapshot was taken",
             layout.display_name()
         ),
     )

@@ -78,6 +78,9 @@ impl FromStr for Lsn {
 #[serde(transparent)]
 pub struct Oid(pub u32);
 
+/// Objects with lower OIDs are built in.
+pub(crate) const FIRST_USER_OID: Oid = Oid(16_384);
+
 impl fmt::Display for Oid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.0, f)
@@ -252,6 +255,11 @@ impl Layout {
     #[must_use]
     pub fn is_published(&self) -> bool {
         self.handling == Handling::Keyed
+    }
+
+    /// Whether any column is [stored as text](Column::as_text).
+    pub(crate) fn has_text_columns(&self) -> bool {
+        self.columns.iter().any(|column| column.as_text)
     }
 
     /// The key columns in key order.

@@ -292,7 +292,15 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
     if !holds_lock(session, layout).await? {
         return Ok(RelationState::Changed(LayoutChange::Gone));
     }
-    // `COPY` names its columns, and a name may have passed to another column since the snapshot.
+    Ok(match has_columns(session, layout).await? {
+        true => RelationState::AsPlanned { has_expressions },
+        false => RelationState::Changed(LayoutChange::Columns),
+    })
+}
+
+/// Whether a locked relation has the layout's columns in the snapshot, under their current names.
+/// Reads name their columns, and a name may have passed to another column since the snapshot.
+pub(crate) async fn has_columns(session: &Session, layout: &Layout) -> Result<bool, Fault> {
     // The function bypasses the snapshot, and so returns the current name.
     let columns = session
         .query(
@@ -311,10 +319,7 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
                 && row.get::<_, i32>(2) == column.typmod
                 && row.get::<_, bool>(3)
         });
-    Ok(match same {
-        true => RelationState::AsPlanned { has_expressions },
-        false => RelationState::Changed(LayoutChange::Columns),
-    })
+    Ok(same)
 }
 
 /// Whether this session's transaction holds a read lock on the relation, which prevents renaming,

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use crate::workload::TABLES;
 
 const SCHEMA: &str = "
-CREATE TABLE loose (v text, n int);
+CREATE TABLE loose (v text, n int, x int DEFAULT 1, y int DEFAULT 2);
 INSERT INTO loose SELECT md5(i::text), i FROM generate_series(1, 50) i;
 CREATE TABLE p (id int, v int, PRIMARY KEY (id)) PARTITION BY RANGE (id);
 CREATE TABLE p0 PARTITION OF p FOR VALUES FROM (0) TO (100);
@@ -71,7 +71,7 @@ fn statement(random: &mut StdRng) -> String {
     let n = random.random_range(0..5u32);
     let big = random.random_range(0..1_000_000u32);
     let table = TABLES[random.random_range(0..TABLES.len())];
-    match random.random_range(0..26u32) {
+    match random.random_range(0..28u32) {
         0 | 1 => format!("ALTER TABLE {table} ADD COLUMN c{n} int DEFAULT {big}"),
         2 => format!("ALTER TABLE {table} ADD COLUMN c{n} float8 DEFAULT random()"),
         3 | 4 => format!("ALTER TABLE {table} DROP COLUMN c{n}"),
@@ -105,6 +105,8 @@ fn statement(random: &mut StdRng) -> String {
         24 => format!(
             "BEGIN; ALTER TABLE fg ADD COLUMN c{n} int; UPDATE fg SET c{n} = n; SAVEPOINT s; ALTER TABLE fg DROP COLUMN c{n}; ROLLBACK TO s; COMMIT"
         ),
+        25 => "ALTER TABLE loose RENAME x TO z; ALTER TABLE loose RENAME y TO x; ALTER TABLE loose RENAME z TO y".to_owned(),
+        26 => format!("ALTER TABLE loose DROP x, ADD x int DEFAULT {big}"),
         _ => format!("CREATE OR REPLACE VIEW seen AS SELECT id, {n} AS n FROM fm"),
     }
 }

@@ -7,6 +7,7 @@
 mod changes;
 mod checks;
 mod followed;
+mod late_ddl;
 mod objects;
 mod schema;
 mod small;
@@ -331,6 +332,8 @@ impl SettleContext<'_> {
         let (mut view, schema) = try_join!(reading, dumping)?;
         drop(defined);
         let (schema, schema_digest) = schema?;
+        held.keep(env, dsn).await?;
+        late_ddl::check_names(held.session()?, &self.session).await?;
         let schema = layer_writer.catalog(schema).await?;
         let changes = match (&self.plan.log, gathered.take()) {
             (Some(log), Some(gathered)) => {
@@ -344,7 +347,10 @@ impl SettleContext<'_> {
         let whose = (self.plan.name.as_str(), self.session.info().user.as_str());
         report_unknown_sequences(&self.backup.notes, whose, &view.sequences)?;
         if let Some(changes) = &changes {
-            let replaced = small.left(self, &view, |layout| changes.replaced.contains(&layout.oid));
+            // Text may hold names, and only the individual copies check those again.
+            let replaced = small.left(self, &view, |layout| {
+                changes.replaced.contains(&layout.oid) && !layout.has_text_columns()
+            });
             small.copy(self, &held, replaced, layer_writer).await?;
             small.check(self, &held, &view).await?;
         }

@@ -23,4 +23,4 @@ pub use options::Options;
 pub use proxy::Proxy;
 pub use server::{ColdCopy, Server, connect};
 pub use session_pooler::SessionPooler;
-pub use stand_in::pg_dump_19;
+pub use stand_in::{gated_pg_dump, pg_dump_19};

@@ -1,4 +1,5 @@
-//! A substitute for the `pg_dump` of PostgreSQL 19, which no package registry has.
+//! Substitutes for `pg_dump`: one for PostgreSQL 19, which no package registry has, and one that a
+//! test can pause.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -14,7 +15,6 @@ use crate::server::Server;
 /// If the file cannot be written.
 #[must_use]
 pub fn pg_dump_19(twin: &Server, database: &str, directory: &str) -> String {
-    let path = format!("{directory}/pg_dump");
     let script = format!(
         r#"#!/bin/sh
 if [ "$1" = --version ]; then echo "pg_dump (PostgreSQL) 19.0"; exit; fi
@@ -27,6 +27,29 @@ PGPORT={} PGDATABASE={database} exec {}/pg_dump "$@"
         twin.port(),
         client_tools_18().display()
     );
+    install(&script, directory)
+}
+
+/// Writes a `pg_dump` to `directory`, and returns that. When it dumps a snapshot, it waits for the
+/// database's advisory lock 1 before it starts, and for lock 2 before it exits.
+///
+/// # Panics
+/// If the file cannot be written.
+#[must_use]
+pub fn gated_pg_dump(server: &Server, directory: &str) -> String {
+    let script = format!(
+        r#"#!/bin/sh
+gate() {{ {bin}/psql -Xqc "SELECT pg_advisory_lock($1)" >/dev/null; }}
+case "$*" in *--snapshot=*) ;; *) exec {bin}/pg_dump "$@" ;; esac
+gate 1 && {bin}/pg_dump "$@" && gate 2
+"#,
+        bin = server.binaries().display()
+    );
+    install(&script, directory)
+}
+
+fn install(script: &str, directory: &str) -> String {
+    let path = format!("{directory}/pg_dump");
     fs::write(&path, script).expect("a file");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("chmod");
     directory.to_owned()

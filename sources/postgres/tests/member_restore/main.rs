@@ -9,6 +9,7 @@ mod history;
 mod instants;
 mod killed;
 mod labels;
+mod late_ddl;
 mod meaning;
 mod merged;
 mod newer;

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use super::selection::{SelectedDatabase, SelectedRelation};
 use super::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums, lock};
 use crate::fingerprint::{RowForms, fingerprint};
-use crate::layout::{Handling, Layout, Oid, WholeReason};
+use crate::layout::{FIRST_USER_OID, Handling, Layout, Oid, WholeReason};
 use crate::member::together::{ReadGroup, groups};
 use crate::restore::{LoadTarget, RestoreProgress, run_on_sessions};
 use crate::session::Session;
@@ -21,9 +21,6 @@ const SUMMED_BYTES: u64 = 16 << 20;
 
 /// The maximum size of a table that is read back together with others, in bytes.
 const TOGETHER_BYTES: u64 = 1 << 20;
-
-/// Types with lower OIDs are built in, and their binary format round-trips exactly.
-const FIRST_USER_TYPE: Oid = Oid(16_384);
 
 impl Restorer {
     /// Compares each table in its hidden location with the rows that were loaded.
@@ -183,7 +180,7 @@ fn is_summed(session: &Session, layout: &Layout, target: &LoadTarget, loaded: &R
     loaded.bytes.0 <= SUMMED_BYTES
         && layout.handling != Handling::Whole(WholeReason::ExtensionConfiguration)
         && session.info().server_encoding == target.encoding
-        && columns.all(|column| !column.as_text && column.type_oid < FIRST_USER_TYPE)
+        && columns.all(|column| !column.as_text && column.type_oid < FIRST_USER_OID)
 }
 
 /// Counts the rows of a table that can have come from the load. Returns `None` if they cannot be

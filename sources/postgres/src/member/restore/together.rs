@@ -98,7 +98,7 @@ impl SelectedDatabase {
     /// * its columns need more than one statement.
     fn small_bytes(&self, relation: &SelectedRelation) -> Option<u64> {
         let layout = &relation.layout;
-        let takes_more = layout.columns.is_empty() || layout.columns.iter().any(|it| it.as_text);
+        let takes_more = layout.columns.is_empty() || layout.has_text_columns();
         let is_apart = matches!(
             layout.handling,
             Handling::Whole(WholeReason::Unlogged | WholeReason::ExtensionConfiguration)

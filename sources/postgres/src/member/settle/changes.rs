@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::SettleContext;
+use super::late_ddl::ColumnTypes;
 use super::view::DatabaseSnapshot;
 use crate::changes::{
     CHUNK, ChangeStream, Event, Transaction, UnplannedRelation, WindowRequest, wait_until_flushed,
@@ -351,6 +352,10 @@ impl SettleContext<'_> {
         );
         let fixed = fix_up(env, &session, &now, folded, &replaced, fixes, held.lsn());
         let (folded, failed) = fixed.await?;
+        let kept = layouts.values().filter(|it| !replaced.contains(&it.oid));
+        let kept: Vec<&Layout> = kept.map(AsRef::as_ref).collect();
+        let types = ColumnTypes::of(&session, kept).await?;
+        types.check(&self.session).await?;
         for (oid, fault) in failed {
             let name = now.get(&oid).map(|layout| layout.display_name());
             self.backup.notes.add(format!(

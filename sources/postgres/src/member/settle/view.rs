@@ -146,7 +146,8 @@ pub(super) async fn read_stamps(
     Ok(stamps)
 }
 
-async fn oldest_running(session: &Session) -> Result<u32, Fault> {
+/// Returns the low 32 bits of the oldest transaction id that the snapshot may not show.
+pub(super) async fn oldest_running(session: &Session) -> Result<u32, Fault> {
     const OLDEST: &str = "SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.text::pg_catalog.int8 & 4294967295";
     let row = session.query_one(OLDEST, &[]).await?;
     Ok(u32::try_from(row.get::<_, i64>(0)).unwrap_or_default())

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::SettleContext;
+use super::late_ddl::{ColumnTypes, check_names};
 use super::view::DatabaseSnapshot;
 use crate::copy::{CopyBlocks, rows_of};
 use crate::exact::{HeldSnapshot, import};
@@ -121,7 +122,7 @@ pub(super) async fn copy_all(
 }
 
 /// Splits the relations to copy into parts. If reading a relation failed before, the part that
-/// failed comes first.
+/// failed comes first. So do relations whose values may be names, which any rename can spoil.
 fn pieces(
     catalog: &DatabaseCatalog,
     view: &DatabaseSnapshot,
@@ -154,6 +155,7 @@ fn pieces(
             bytes,
         }));
     }
+    pieces.sort_by_key(|piece| !piece.layout.has_text_columns());
     pieces
 }
 
@@ -183,11 +185,17 @@ impl CopyPool<'_> {
         // Each part has its own transaction, so a relation is only locked while it is read.
         let snapshot = lock(&self.snapshot).clone();
         import(&session, &snapshot).await?;
-        let copied = match self
-            .read(&relation_part, session, copy_stream.layer_writer.as_mut())
-            .await
-        {
+        let types = ColumnTypes::of(&session, [&relation_part.layout]).await?;
+        let read = self.read(&relation_part, session, copy_stream.layer_writer.as_mut());
+        let read = read.await;
+        // An altered type can also be the cause of an error.
+        let checked = types.check(&settling.session).await;
+        checked.map_err(|fault| fault.context(relation_part.layout.display_name()))?;
+        let copied = match read {
             Ok((session, copied)) => {
+                if types.has_names {
+                    check_names(&session, &settling.session).await?;
+                }
                 session.execute("COMMIT").await?;
                 copy_stream.session = Some(session);
                 copied
@@ -220,7 +228,7 @@ impl CopyPool<'_> {
             return Err(Fault::new(
                 ErrorCode::HistoryGone,
                 format!(
-                    "{} was truncated, rewritten, renamed or dropped after its snapshot was taken",
+                    "{} was truncated, altered or dropped after its snapshot was taken",
                     layout.display_name()
                 ),
             )

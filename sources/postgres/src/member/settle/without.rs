@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 
 use super::checks::system_id;
-use super::{SettleContext, view};
+use super::{SettleContext, late_ddl, view};
 use crate::catalog::databases;
 use crate::exact::{HeldSnapshot, log_end};
 use crate::layout::{Layout, Oid};
@@ -122,6 +122,7 @@ impl SettleContext<'_> {
         // Dump the schema again, without the tables that have no data.
         let major = session.info().major();
         let schema = view::schema(self, held, major, gaps).await?;
+        late_ddl::check_names(held.session()?, session).await?;
         catalog.schema = layer_writer.catalog(schema).await?;
         catalog.schema_digest = None;
         catalog
