@@ -26,7 +26,9 @@ pub(crate) use blockers::{remaining, writers};
 pub(crate) use place::create as create_slot;
 pub use place::{HoldWait, PlacedHold, place, wait_for_writers};
 pub use publication::{PublicationState, publish, published, unpublish_unidentified};
-pub(crate) use publication::{is_member, is_narrowed, note_bad_page, take_bad_pages, unpublish};
+pub(crate) use publication::{
+    is_member, is_narrowed, note_bad_page, take_bad_pages, try_publishing, unpublish,
+};
 pub use slot::{SlotState, WalStatus, advance, release, state, verify};
 pub(crate) use slot::{drop_slot, has_slots, verify_present};
 pub(crate) use wait_reporter::WaitReporter;

@@ -11,6 +11,7 @@ pub mod changes;
 pub mod copy;
 mod coverage;
 pub mod dsn;
+mod event_triggers;
 pub mod exact;
 pub mod expressions;
 pub mod factory;

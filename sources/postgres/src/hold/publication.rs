@@ -4,6 +4,8 @@
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::PREFIX;
+use crate::event_triggers::{self, execute_ddl};
 use crate::identifier::{literal, qualified, quote};
 use crate::layout::{DefinitionReason, Handling, Layout, Oid};
 use crate::session::{Session, name_holders};
@@ -151,12 +153,11 @@ pub async fn publish(
         // Partitions are backed up as separate relations, so changes must name them and not their
         // root.
         None => {
-            session
-                .execute(&format!(
-                    "CREATE PUBLICATION {name} WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = false)"
-                ))
-                .await
-                .map_err(|fault| fault.context("creating the publication"))?;
+            let sql = format!(
+                "CREATE PUBLICATION {name} WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = false)"
+            );
+            let created = execute_ddl(session, &sql).await;
+            created.map_err(|fault| fault.context("creating the publication"))?;
         }
     }
     let present = published(session, publication).await?;
@@ -222,7 +223,7 @@ async fn drop_tables(
         true => "(publish = 'insert, update, delete, truncate')".to_owned(),
     };
     let sql = format!("ALTER PUBLICATION {publication} SET {what}");
-    let altered = session.execute(&sql).await;
+    let altered = execute_ddl(session, &sql).await;
     altered.map_err(|fault| fault.context("publishing relations"))
 }
 
@@ -297,7 +298,7 @@ pub(crate) async fn take_bad_pages(session: &Session, publication: &str) -> BTre
 async fn comment(session: &Session, publication: &str, text: &str) -> Result<(), Fault> {
     let publication = quote(publication);
     let sql = format!("COMMENT ON PUBLICATION {publication} IS {text}");
-    session.execute(&sql).await
+    execute_ddl(session, &sql).await
 }
 
 async fn bad_pages(session: &Session, publication: &str) -> Result<BTreeMap<Oid, u32>, Fault> {
@@ -323,7 +324,7 @@ async fn alter(
     for tables in tables.chunks(RELATIONS_PER_STATEMENT) {
         let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
         let sql = format!("ALTER PUBLICATION {publication} {verb}{}", names.join(", "));
-        if let Err(fault) = session.execute(&sql).await {
+        if let Err(fault) = execute_ddl(session, &sql).await {
             let oids: Vec<u32> = tables.iter().map(|table| table.oid).collect();
             let fault = name_holders(session, &oids, fault).await;
             return Err(fault.context("publishing relations"));
@@ -336,15 +337,42 @@ async fn alter(
 pub(super) async fn remove(session: &Session, publication: &str) -> Result<(), Fault> {
     let name = quote(publication);
     let sql = format!("DROP PUBLICATION IF EXISTS {name}");
-    match session.execute(&sql).await {
+    match execute_ddl(session, &sql).await {
         // Each relation takes a lock, and the server cannot hold that many at once.
         Err(fault) if fault.code == ErrorCode::ResourceExhausted => {
             let present = published(session, publication).await?;
             let tables: Vec<PublishedTable> = present.iter().map(PublishedTable::of).collect();
             alter(session, &name, "DROP TABLE ", &tables).await?;
-            session.execute(&sql).await
+            execute_ddl(session, &sql).await
+        }
+        // Retrying cannot help. The preflight check reports the publication as orphaned.
+        Err(fault) if !fault.is_retryable() && event_triggers::exist(session).await? => {
+            tracing::warn!(publication, %fault, "cannot drop a publication");
+            Ok(())
         }
         other => other,
+    }
+}
+
+/// Returns the error with which the database's event triggers reject a publication, if they do. It
+/// tries the statements in a transaction that it rolls back.
+///
+/// # Errors
+/// A transient server error.
+pub(crate) async fn try_publishing(session: &Session) -> Result<Option<Fault>, Fault> {
+    if !event_triggers::exist(session).await? {
+        return Ok(None);
+    }
+    let name = format!("{PREFIX}trial");
+    let sql = format!(
+        "CREATE PUBLICATION {name}; ALTER PUBLICATION {name} SET (publish = 'insert'); DROP PUBLICATION {name}"
+    );
+    session.execute("BEGIN").await?;
+    let tried = execute_ddl(session, &sql).await;
+    session.execute("ROLLBACK").await?;
+    match tried {
+        Err(fault) if fault.is_retryable() => Err(fault),
+        other => Ok(other.err()),
     }
 }
 

@@ -214,8 +214,9 @@ const ADVANCE_DEADLINE: std::time::Duration = std::time::Duration::from_secs(180
 /// `Unavailable` if the slot stays in use, or any other server error.
 pub async fn release(session: &Session, names: &HoldNames) -> Result<(), Fault> {
     drop_slot(session, &names.slot).await?;
-    // Do not drop a publication that Holdfast did not create.
-    if super::publication::kind(session, &names.publication).await? == Some(false) {
+    // Do not drop a publication that Holdfast did not create. Even dropping none would fire event
+    // triggers.
+    if super::publication::kind(session, &names.publication).await? != Some(true) {
         return Ok(());
     }
     super::publication::remove(session, &names.publication).await

@@ -8,7 +8,7 @@ use super::report::{DatabaseReport, Finding, Severity, about_database};
 use super::{Request, relation};
 use crate::catalog::{self, Database};
 use crate::dsn::Dsn;
-use crate::hold::PREFIX;
+use crate::hold::{PREFIX, try_publishing};
 use crate::identifier::quote;
 use crate::lock_capacity::LockCapacity;
 use crate::sequences;
@@ -137,7 +137,22 @@ async fn inside(
     }
     sequences(&session, &request.target, report).await?;
     session.execute("COMMIT").await?;
+    let is_new = !request.continued.contains(&database.oid);
+    if is_new && database.may_create && !session.info().in_recovery {
+        report
+            .findings
+            .extend(event_triggers(&session, &database.name).await?);
+    }
     Ok(session)
+}
+
+/// Checks that no event trigger prevents a publication.
+async fn event_triggers(session: &Session, database: &str) -> Result<Option<Finding>, Fault> {
+    Ok(try_publishing(session).await?.map(|fault| {
+        let what = format!("an event trigger rejects publications: {}", fault.message);
+        Finding::new(Severity::NoLog, about_database(database), what)
+            .mend("make the trigger's function return at once if tg_tag LIKE '% PUBLICATION'")
+    }))
 }
 
 /// Reports Holdfast publications that no slot reads.

@@ -3,6 +3,7 @@
 mod chains;
 mod damaged;
 mod definitions;
+mod event_triggers;
 mod forms;
 mod given;
 mod history;
