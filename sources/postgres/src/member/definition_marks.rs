@@ -96,6 +96,13 @@ impl DefinitionState {
         keys.filter(is_changed).cloned().collect()
     }
 
+    /// Whether a relation or one of its indexes got a new file since `then`. That hides a change to
+    /// its row in `pg_class` that was undone.
+    pub(crate) fn has_new_file(&self, then: &Self, key: &ObjectKey) -> bool {
+        let marks = self.objects.get(key).zip(then.objects.get(key));
+        marks.is_some_and(|(now, then)| now.2 != then.2)
+    }
+
     fn backs_up(&self, key: &ObjectKey) -> bool {
         self.objects.contains_key(key) && !self.excluded.contains(key)
     }

@@ -158,7 +158,7 @@ async fn a_table_is_refused_while_it_may_have_had_a_short_lived_partition() {
     let during = run(
         "CREATE TABLE detached PARTITION OF p FOR VALUES FROM (20) TO (30); INSERT INTO p VALUES (21)",
     );
-    run("DROP TABLE dropped; ALTER TABLE p DETACH PARTITION detached");
+    run("DROP TABLE dropped; ALTER TABLE p DETACH PARTITION detached; TRUNCATE other");
     store.backup(&source, 7, whole(), true, |_| {}).await;
     source.release(HoldId(7)).await.expect("released");
     let restore = |job: u64, target: Target, at: Position| LoggedRestore {
@@ -185,7 +185,9 @@ async fn a_table_is_refused_while_it_may_have_had_a_short_lived_partition() {
     let other = restore(563, table("public.other"), during);
     let restored = store.restore(&restorer(server), &other).await;
     restored.expect("it has no partitions");
-    assert!(!other.notes.take().concat().contains("partition"));
+    let notes = other.notes.take().concat();
+    assert!(!notes.contains("partition"), "{notes}");
+    assert!(notes.contains("properties of public.other: "), "{notes}");
 
     let earlier = restore(564, table("public.p"), before);
     let restored = store.restore(&restorer(server), &earlier).await;
@@ -194,4 +196,33 @@ async fn a_table_is_refused_while_it_may_have_had_a_short_lived_partition() {
     assert_eq!(ids, "3");
     let notes = earlier.notes.take().concat();
     assert!(notes.contains("partitions of public.p: "), "{notes}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_that_was_filled_or_emptied_in_the_layer_is_refused() {
+    let server = Server::shared();
+    let database = server.create_database("refilled");
+    let whole = || Target::Databases(vec![database.clone()]);
+    let (source, mut store) = (member(server, "history5"), Store::default());
+    server.psql(
+        &database,
+        "CREATE MATERIALIZED VIEW filled AS SELECT 1 WITH NO DATA; CREATE MATERIALIZED VIEW emptied AS SELECT 1;
+         CREATE MATERIALIZED VIEW refreshed AS SELECT 1; CREATE TABLE t (id int PRIMARY KEY)",
+    );
+    store.backup(&source, 8, whole(), false, |_| {}).await;
+    server.psql(&database, "INSERT INTO t VALUES (1)");
+    let restore = renamed(565, &database, "refilled", Some(log_end(server)));
+    for view in ["filled", "emptied WITH NO DATA", "refreshed"] {
+        server.psql(&database, &format!("REFRESH MATERIALIZED VIEW {view}"));
+    }
+    store.backup(&source, 8, whole(), true, |_| {}).await;
+    source.release(HoldId(8)).await.expect("released");
+    let refused = restorer(server).begin(&restore, &store).await;
+    let message = refused.expect_err("their state is not known").message;
+    let is_named = |view| message.contains(&format!("public.{view} ("));
+    assert_eq!(
+        ["filled", "emptied", "refreshed"].map(is_named),
+        [true, true, false],
+        "{message}"
+    );
 }

@@ -8,18 +8,17 @@ use holdfast_source::LogReader;
 use holdfast_types::{Fault, SegmentId};
 use std::collections::BTreeMap;
 
+use super::instant::before;
 use super::log_gaps::SegmentState;
 use super::selection::SelectedDatabase;
 use super::unknown::UnknownObjects;
 use crate::changes::UnplannedRelation;
-use crate::layout::{DefinitionReason, Handling, Oid};
+use crate::layout::{DefinitionReason, Handling, Layout, Oid};
 use crate::member::catalog::DatabaseCatalog;
 use crate::member::definition_marks::ObjectKey;
-use crate::restore::{Finding, listed};
+use crate::member::noted::list;
+use crate::restore::Finding;
 use crate::schema::PG_CLASS;
-
-/// The maximum number of partitioned tables that a note lists.
-const NAMED: usize = 10;
 
 /// The number of segments before a restore point's whose partitions may still have existed at that
 /// point. A segment is described after its end, so the previous one is not enough.
@@ -109,8 +108,8 @@ fn add_unrecorded(
     Ok(())
 }
 
-/// Returns the findings for short-lived objects that may have left no trace. Only a dry run shows
-/// the one for the database, because such objects do not make others wrong.
+/// Returns the findings for short-lived objects and changes that may have left no trace. Only a dry
+/// run shows the one for the database, because such objects do not make others wrong.
 pub(super) fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
     if selected.upto.is_none() {
@@ -122,30 +121,50 @@ pub(super) fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Faul
             "no backup contains them",
         ));
     }
-    let tables = partitioned_tables(selected)?;
     // The collected log describes the database every few seconds.
-    if !tables.is_empty() && selected.log.is_none() {
-        let mut names = listed(tables.iter().take(NAMED));
-        if let Some(more @ 1..) = tables.len().checked_sub(NAMED) {
-            names = format!("{names} and {more} more");
-        }
+    if selected.log.is_some() {
+        return Ok(findings);
+    }
+    let tables = partitioned_tables(selected)?;
+    if !tables.is_empty() {
         findings.push(Finding::changed(
-            format!("partitions of {names}"),
+            format!("partitions of {}", list(&tables)),
             "a table that was a partition only within the last layer can go unnoticed, and its \
              rows are then missing",
+        ));
+    }
+    let then = before(&selected.layers)?.catalog.definitions.as_ref();
+    let states = then.zip(selected.newest()?.catalog.definitions.as_ref());
+    let tables = restored_tables(selected, |layout| {
+        let key = ObjectKey::new(PG_CLASS, layout.oid);
+        states.is_some_and(|(then, now)| now.has_new_file(then, &key))
+    })?;
+    if !tables.is_empty() {
+        findings.push(Finding::changed(
+            format!("properties of {}", list(&tables)),
+            "a name, owner, privilege or setting that was changed and changed back within the \
+             last layer goes unnoticed after TRUNCATE, REINDEX or REFRESH",
         ));
     }
     Ok(findings)
 }
 
-/// Returns the names of the partitioned tables that are restored.
 fn partitioned_tables(selected: &SelectedDatabase) -> Result<Vec<String>, Fault> {
+    let partitioned = Handling::Definition(DefinitionReason::Partitioned);
+    restored_tables(selected, |layout| layout.handling == partitioned)
+}
+
+/// Returns the names of the restored tables that pass the filter.
+fn restored_tables(
+    selected: &SelectedDatabase,
+    passes: impl Fn(&Layout) -> bool,
+) -> Result<Vec<String>, Fault> {
     let chosen = selected.chosen();
     let layouts = (selected.newest()?.catalog.relations.iter()).map(|entry| &entry.layout);
     let restored = layouts.filter(|layout| {
-        layout.handling == Handling::Definition(DefinitionReason::Partitioned)
+        passes(layout)
             && chosen.as_ref().is_none_or(|it| it.contains(&layout.oid))
             && !selected.without.relations.contains(&layout.oid)
     });
-    Ok(restored.map(|layout| layout.display_name()).collect())
+    Ok(restored.map(Layout::display_name).collect())
 }

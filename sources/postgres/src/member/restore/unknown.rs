@@ -122,10 +122,16 @@ impl UnknownObjects {
             &selected.without,
         );
         let mut named = BTreeSet::new();
+        // `REFRESH` changes only the file, even if it empties a view or fills an empty one.
+        let views = before.catalog.matviews.iter();
+        let refilled = views.filter(|view| !newest.catalog.matviews.contains(view));
+        let refilled: BTreeSet<_> = refilled.map(|view| (&view.schema, &view.name)).collect();
         for entry in &newest.catalog.relations {
             let layout = &entry.layout;
             let is_chosen = chosen.as_ref().is_none_or(|it| it.contains(&layout.oid));
-            let is_known = matches!(entry.content, Content::Continued | Content::Definition);
+            let is_refilled = refilled.contains(&(&layout.schema, &layout.name));
+            let is_known =
+                matches!(entry.content, Content::Continued | Content::Definition) && !is_refilled;
             if is_known || !is_chosen || without.relations.contains(&layout.oid) {
                 continue;
             }
@@ -133,6 +139,7 @@ impl UnknownObjects {
             let why = match (before.relation(layout.oid), layout.handling) {
                 (None, _) if missing.contains_key(&layout.display_name()) => MISSING.to_owned(),
                 (None, _) => NEW.to_owned(),
+                (Some(_), _) if is_refilled => "filled or emptied in the layer".to_owned(),
                 (Some(_), Handling::Keyed) => {
                     "altered, rewritten, or truncated in a savepoint".to_owned()
                 }
