@@ -45,6 +45,11 @@ const NEEDED: [(&str, &str, &str); 13] = [
         "postgresql-15-partman",
     ),
     (
+        "periods",
+        "/usr/share/postgresql/15/extension/periods.control",
+        "postgresql-15-periods",
+    ),
+    (
         "PostGIS",
         "/usr/share/postgresql/15/extension/postgis.control",
         "postgresql-15-postgis-3",

@@ -63,7 +63,7 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
         bytes_read: counters.bytes_read.0,
         bytes_written: counters.bytes_written.0,
         bytes_redone: counters.bytes_redone.0,
-        rows: counters.rows.0,
+        rows: rows(job),
         total_weight: counters.weight_total,
         done_weight: counters.weight_done,
         rate: rate.bytes,
@@ -114,6 +114,13 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
             _ => 0,
         },
     }
+}
+
+/// Returns a job's number of rows. A restore may load more rows while it finishes, and its
+/// checkpoints do not count those.
+fn rows(job: &Job) -> u64 {
+    let finished = job.finish_results().iter().map(|result| result.rows.0);
+    job.counters().rows.0.max(finished.sum())
 }
 
 fn restored_total(target: &Target) -> u64 {

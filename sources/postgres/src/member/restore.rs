@@ -24,6 +24,7 @@ mod log;
 mod log_gaps;
 mod patterns;
 mod plan;
+mod postponed;
 mod related_objects;
 mod relation_changes;
 mod reporter;

@@ -1,6 +1,7 @@
 //! Defers check constraints that call functions until all rows are loaded, because a function may
 //! read tables that are still empty. Foreign keys of extension tables are deferred too.
 
+use super::marks::Marks;
 use super::progress::RestoreProgress;
 use super::refused::StepFallback;
 use super::work_database::WorkDatabase;
@@ -16,6 +17,9 @@ use std::collections::BTreeMap;
 /// The mark that checks have been removed. Any check that exists after it was added back, and must
 /// stay.
 const AWAY: &str = "phase/checks taken away";
+
+/// The prefix of the marks for loads that were retried although no check was left to remove.
+const RETRIED: &str = "retried/";
 
 /// The prefix for a check's lookup mark. Its note has the search path of the check's functions, and
 /// the objects that the check uses.
@@ -64,6 +68,13 @@ const PLACE: &str = "(SELECT n.nspname FROM pg_catalog.pg_namespace AS n WHERE n
      (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = c.conrelid), \
      (SELECT typnamespace FROM pg_catalog.pg_type WHERE oid = c.contypid)))";
 
+impl Marks {
+    /// Whether a failed load has found that all removable checks are gone.
+    pub(super) async fn are_checks_deferred(&self, session: &Session) -> Result<bool, Fault> {
+        Ok(!self.with_prefix(session, RETRIED).await?.is_empty())
+    }
+}
+
 impl WorkDatabase {
     /// Removes the checks that may reject rows. Call this after creating the tables and before
     /// loading. The checks' functions run under the search paths of their tables and domains.
@@ -100,7 +111,7 @@ impl WorkDatabase {
         // Another load may have just removed the check, so each load gets one more try.
         let is_first = self
             .marks
-            .begin(&session, &format!("retried/{load}"))
+            .begin(&session, &format!("{RETRIED}{load}"))
             .await?;
         if is_first {
             run(&session, context, "COMMIT").await?;

@@ -9,6 +9,7 @@ use super::progress::RestoreProgress;
 use super::refused::StepFallback;
 use super::target::Target;
 use super::work_database::WorkDatabase;
+use crate::event_triggers;
 use crate::globals::DatabaseFacts;
 use crate::identifier::{literal, quote};
 use crate::schema::{Plan, application_path, text};
@@ -163,6 +164,34 @@ impl DatabaseRestore {
     /// # Errors
     /// A server error, naming the object.
     pub async fn before(&self, plan: &Plan, progress: &dyn RestoreProgress) -> Result<(), Fault> {
+        self.define(plan, StepFallback::Missing, progress).await
+    }
+
+    /// Continues after [`before`](Self::before) has failed. It tries other orders, and leaves out
+    /// the tables that the server still rejects.
+    pub(crate) async fn before_leniently(
+        &self,
+        plan: &Plan,
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
+        let session = self.work_db.open().await?;
+        self.work_db.in_any_order(&session, &plan.before).await?;
+        self.work_db.pass_on(session);
+        self.define(plan, StepFallback::MissingWithRows, progress)
+            .await
+    }
+
+    /// Whether any object was left out because the server rejected it.
+    pub(crate) async fn has_left_out(&self, session: &Session) -> Result<bool, Fault> {
+        Ok(!self.work_db.left_out(session).await?.is_empty())
+    }
+
+    async fn define(
+        &self,
+        plan: &Plan,
+        fallback: StepFallback,
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
         if !self.facts.has_public {
             let step = crate::schema::Step {
@@ -195,17 +224,13 @@ impl DatabaseRestore {
             self.work_db.marks.run_once(&session, &step).await?;
         }
         self.work_db
-            .in_order(
-                &session,
-                "definitions",
-                &plan.before,
-                StepFallback::Missing,
-                progress,
-            )
+            .in_order(&session, "definitions", &plan.before, fallback, progress)
             .await?;
         self.work_db
             .remove_risky_checks(&session, &plan.running_paths)
-            .await
+            .await?;
+        self.work_db.pass_on(session);
+        Ok(())
     }
 
     /// Opens a session for loading rows, large objects and sequences.
@@ -276,6 +301,15 @@ impl DatabaseRestore {
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
+        // The event triggers of extensions exist already, and may guard privileges.
+        if let Some(setting) = event_triggers::off_setting(&session).await? {
+            run(
+                &session,
+                "cannot set up a session",
+                &format!("SET {setting}"),
+            )
+            .await?;
+        }
         self.work_db
             .in_order(
                 &session,

@@ -2,12 +2,12 @@
 
 use super::make::set_path;
 use super::marks::{Marks, leave_transaction};
+use super::rejected_rows::copy_leniently;
 use crate::copy::CopyWriter;
 use crate::globals::DatabaseFacts;
 use crate::identifier::{Spelling, literal, qualified, quote};
 use crate::layout::{Column, Layout};
-use crate::session::Session;
-use crate::session::fault as session_fault;
+use crate::session::{Session, fault as session_fault, sql_state};
 use crate::text_row::{ask, run};
 use bytes::Bytes;
 use futures::{SinkExt, Stream, TryStreamExt};
@@ -22,8 +22,8 @@ const MESSAGE_BYTES: usize = 256 * 1024;
 /// The temporary table for rows with text-format columns.
 const HALFWAY: &str = "holdfast_halfway";
 
-/// The message suffix of an error that user code in the database raised.
-const RAISED: &str = "(P0001)";
+/// The SQLSTATE of an error that user code in the database raised.
+const RAISED: &str = "P0001";
 
 /// A table to load rows into.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub struct LoadTarget {
     pub encoding: String,
     /// The search path for the functions of its columns and checks. `None` uses the session's.
     pub search_path: Option<String>,
+    /// Whether rows that the server rejects are left out and counted. Otherwise their part fails.
+    pub is_lenient: bool,
 }
 
 impl LoadTarget {
@@ -50,6 +52,7 @@ impl LoadTarget {
             columns: layout.columns.clone(),
             encoding: facts.locale.encoding.clone(),
             search_path: None,
+            is_lenient: false,
         }
     }
 }
@@ -101,7 +104,19 @@ pub async fn load_noted(
         return Ok(LoadOutcome::AlreadyLoaded);
     }
     let context = format!("cannot load {}.{}", target.schema, target.table);
-    let loaded = copy(session, target, rows, &context).await;
+    let loaded = match target.is_lenient {
+        true => {
+            Box::pin(copy_leniently(
+                session,
+                (marks, part),
+                target,
+                rows,
+                &context,
+            ))
+            .await
+        }
+        false => copy(session, target, rows, &context).await,
+    };
     match loaded {
         Ok(rows) => {
             // A part that is reported as loaded must survive a server crash.
@@ -172,7 +187,8 @@ async fn is_unlogged(session: &Session, target: &LoadTarget) -> Result<bool, Fau
     Ok(rows.first().is_some_and(|row| row.flag(0)))
 }
 
-async fn copy(
+/// Copies rows into a table, in the session's transaction. Returns their number.
+pub(super) async fn copy(
     session: &Session,
     target: &LoadTarget,
     rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
@@ -186,6 +202,7 @@ async fn copy(
         let sql = onward_statement(session, target, &table, context).await?;
         // An error from a text cast quotes the value.
         run(session, context, &sql).await.map_err(without_values)?;
+        run(session, context, &format!("TRUNCATE {halfway}")).await?;
         return Ok(count);
     }
     copy_into(session, &table, target, rows, context).await
@@ -275,14 +292,14 @@ fn halfway_statement(target: &LoadTarget, table: &str) -> String {
         .map(|column| {
             let name = quote(&column.name);
             if column.as_text {
-                format!("{name}::text AS {name}")
+                format!("{name}::pg_catalog.text AS {name}")
             } else {
                 name
             }
         })
         .collect();
     format!(
-        "CREATE TEMPORARY TABLE {} ON COMMIT DROP AS SELECT {} FROM ONLY {table} WITH NO DATA",
+        "CREATE TEMPORARY TABLE IF NOT EXISTS {} ON COMMIT DROP AS SELECT {} FROM ONLY {table} WITH NO DATA",
         quote(HALFWAY),
         columns.join(", ")
     )
@@ -312,7 +329,8 @@ async fn onward_statement(
         .map(|column| {
             let name = quote(&column.name);
             match types.get(&column.name) {
-                Some(own) if column.as_text => format!("{name}::{own}"),
+                // `text` has its own cast to `regclass`, which rejects a dropped table's number.
+                Some(own) if column.as_text => format!("{name}::pg_catalog.bpchar::{own}"),
                 _ => name,
             }
         })
@@ -328,13 +346,19 @@ async fn onward_statement(
 /// Removes row values from an error. A failed cast to a reference type quotes the value, and user
 /// code may put anything from a row in its message.
 pub(super) fn without_values(fault: Fault) -> Fault {
+    let Some(state) = sql_state(&fault) else {
+        return fault;
+    };
     let why = match fault.code {
         ErrorCode::NotFound => "a value refers to an object that does not exist on the target",
-        _ if fault.message.ends_with(RAISED) => {
-            "user-defined code rejected a row; see the server's log for its message (P0001)"
+        _ if state == RAISED => {
+            "user-defined code rejected a row; see the server's log for its message"
         }
         _ => return fault,
     };
     let place = fault.message.split(':').next().unwrap_or_default();
-    Fault::new(ErrorCode::FailedPrecondition, format!("{place}: {why}"))
+    Fault::new(
+        ErrorCode::FailedPrecondition,
+        format!("{place}: {why} ({state})"),
+    )
 }

@@ -122,10 +122,15 @@ impl Marks {
     /// Builds the statement that stores a part's note. It replaces an older note, because a part of
     /// an unlogged table may be reloaded.
     pub(super) fn note_statement(&self, part: &str, note: &str) -> String {
+        self.replacing_statement(&format!("{NOTED}{part}"), note)
+    }
+
+    /// Builds the statement that records a mark, or replaces its note.
+    pub(super) fn replacing_statement(&self, mark: &str, note: &str) -> String {
         format!(
             "INSERT INTO {} VALUES ({}, {}) ON CONFLICT (mark) DO UPDATE SET note = excluded.note;",
             self.table(),
-            literal(&format!("{NOTED}{part}")),
+            literal(mark),
             literal(note)
         )
     }
@@ -193,7 +198,7 @@ impl Marks {
     /// The server returns an error.
     pub async fn flush(&self, session: &Session, phase: &str) -> Result<(), Fault> {
         let sql = format!(
-            "BEGIN; SET LOCAL synchronous_commit = on; INSERT INTO {} VALUES ({}, now()::text) \
+            "BEGIN; SET LOCAL synchronous_commit = on; INSERT INTO {} VALUES ({}, pg_catalog.now()::pg_catalog.text) \
              ON CONFLICT (mark) DO UPDATE SET note = excluded.note; COMMIT",
             self.table(),
             literal(&format!("phase/{phase}"))

@@ -137,7 +137,8 @@ impl WorkDatabase {
     ) -> Result<(), Fault> {
         let name = qualified(&view.schema, &view.name);
         let place = (view.schema.clone(), view.name.clone());
-        let refresh = format!("REFRESH MATERIALIZED VIEW {name};");
+        // The query runs as the view's owner, under the same policies as at the source.
+        let refresh = format!("SET LOCAL row_security = on;\nREFRESH MATERIALIZED VIEW {name};");
         let step = Step {
             mark: format!("filled/{name}"),
             name: format!(

@@ -41,6 +41,8 @@ const ELSEWHERE: [&str; 3] = ["08", "58P01", "58P02"];
 pub(super) enum StepFallback {
     /// The step's object is missing.
     Missing,
+    /// The step's object is missing, even if it holds rows.
+    MissingWithRows,
     /// The constraint that the step validates stays `NOT VALID`.
     NotValid,
     /// The step's statements are independent, so the others still run.
@@ -56,6 +58,19 @@ pub(super) async fn is_final(session: &Session, fault: &Fault) -> bool {
         }
         _ => !fault.is_retryable(),
     }
+}
+
+/// Whether the server objects to a definition or a row itself, and not to the role or to its own
+/// state.
+pub(crate) fn is_rejection(fault: &Fault) -> bool {
+    // Extensions report most errors as XX000.
+    const STATES: [&str; 11] = [
+        "0A", "21", "22", "23", "2F", "38", "39", "3F", "42", "P0", "XX000",
+    ];
+    sql_state(fault).is_some_and(|state| {
+        STATES.iter().any(|it| state.starts_with(it))
+            && state != SqlState::INSUFFICIENT_PRIVILEGE.code()
+    })
 }
 
 /// Returns the server's message without the `context` prefix.
@@ -110,7 +125,8 @@ impl WorkDatabase {
         if self.make_otherwise(session, step, &fault, progress).await? {
             return Ok(());
         }
-        if step.holds_rows {
+        let may_be_missing = refusal == StepFallback::MissingWithRows && is_rejection(&fault);
+        if step.holds_rows && !may_be_missing {
             return Err(match fault.is_retryable() {
                 true => Fault::new(ErrorCode::FailedPrecondition, fault.message),
                 false => fault,

@@ -3,7 +3,7 @@
 use super::indexes::{IndexLimits, run_in_parallel};
 use super::marks::Marks;
 use super::progress::RestoreProgress;
-use super::refused::StepFallback;
+use super::refused::{StepFallback, is_final};
 use super::target::Target;
 use super::together::{in_groups, shared_lookup};
 use crate::globals::Setting;
@@ -54,9 +54,10 @@ impl WorkDatabase {
         self.open_under(None).await
     }
 
-    /// Opens a session for statements that run application functions.
+    /// Opens a session for statements that run application functions. It has the database's time
+    /// zone and similar settings, on which generated columns and indexes may depend.
     pub(super) async fn open_as_application(&self) -> Result<Session, Fault> {
-        self.open_under(self.search_path.as_deref()).await
+        self.open_with_settings(affects_only_results).await
     }
 
     async fn open_under(&self, search_path: Option<&str>) -> Result<Session, Fault> {
@@ -97,14 +98,17 @@ impl WorkDatabase {
         (self.spare_sessions.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens a session for computing derived data, such as materialised views. It applies those
+    /// Opens a session for computing derived data, such as materialised views. It applies all
     /// database settings that affect query results.
     pub(super) async fn open_to_compute(&self) -> Result<Session, Fault> {
-        let session = self.open_as_application().await?;
-        let settings = self
-            .settings
-            .iter()
-            .filter(|it| affects_query_results(&it.name));
+        self.open_with_settings(affects_results).await
+    }
+
+    /// Opens a session with the database's settings whose lower-case names pass the filter.
+    async fn open_with_settings(&self, is_applied: fn(&str) -> bool) -> Result<Session, Fault> {
+        let session = self.open_under(self.search_path.as_deref()).await?;
+        let settings = self.settings.iter();
+        let settings = settings.filter(|it| is_applied(&it.name.to_lowercase()));
         for Setting { name, value } in settings {
             let sql = format!(
                 "SELECT pg_catalog.set_config({}, {}, false)",
@@ -148,6 +152,29 @@ impl WorkDatabase {
             }
         }
         self.marks.flush(session, phase).await
+    }
+
+    /// Runs all the steps that the server accepts in some order, and leaves the others. pg_dump does
+    /// not know what the body of a function needs, so its order can fail.
+    pub(super) async fn in_any_order(
+        &self,
+        session: &Session,
+        steps: &[Step],
+    ) -> Result<(), Fault> {
+        let mut left: Vec<&Step> = steps.iter().collect();
+        loop {
+            let before = left.len();
+            for step in std::mem::take(&mut left) {
+                match self.marks.run_once(session, step).await {
+                    Ok(()) => {}
+                    Err(fault) if is_final(session, &fault).await => left.push(step),
+                    Err(fault) => return Err(fault),
+                }
+            }
+            if left.len() == before {
+                return Ok(());
+            }
+        }
     }
 
     /// Runs the steps that follow rows and indexes. Foreign keys are added first and validated in
@@ -211,25 +238,32 @@ impl WorkDatabase {
     }
 }
 
-/// Returns whether a setting can affect query results. Settings of applications and extensions have
-/// a dot in their names.
-fn affects_query_results(name: &str) -> bool {
-    let name = name.to_lowercase();
-    name.contains('.')
-        || name.starts_with("lc_")
-        || [
-            "array_nulls",
-            "bytea_output",
-            "datestyle",
-            "default_text_search_config",
-            "extra_float_digits",
-            "intervalstyle",
-            "timezone",
-            "transform_null_equals",
-            "xmlbinary",
-            "xmloption",
-        ]
-        .contains(&name.as_str())
+/// Returns whether a setting can affect query results, but not how a backup's text is parsed.
+/// Settings of applications and extensions have a dot in their names.
+fn affects_only_results(name: &str) -> bool {
+    const NAMES: [&str; 8] = [
+        "bytea_output",
+        "datestyle",
+        "default_text_search_config",
+        "extra_float_digits",
+        "lc_numeric",
+        "lc_time",
+        "timezone",
+        "xmlbinary",
+    ];
+    name.contains('.') || NAMES.contains(&name)
+}
+
+/// Returns whether a setting can affect query results.
+fn affects_results(name: &str) -> bool {
+    const OF_INPUT: [&str; 5] = [
+        "array_nulls",
+        "intervalstyle",
+        "lc_monetary",
+        "transform_null_equals",
+        "xmloption",
+    ];
+    affects_only_results(name) || OF_INPUT.contains(&name)
 }
 
 /// Returns the sizes and kinds of tables, keyed by quoted, qualified name.

@@ -69,8 +69,7 @@ pub struct Step {
     pub sql: String,
     /// The search paths to run them under.
     pub lookup: Lookup,
-    /// Whether the object receives rows, or is needed by one that does. The restore cannot continue
-    /// without it.
+    /// Whether the object receives rows, or is needed by one that does.
     pub holds_rows: bool,
     /// The SQL for creating the object manually, if it differs from the statements.
     pub mend: Option<String>,
@@ -192,6 +191,7 @@ impl Plan {
             .collect();
         let mut last = Vec::new();
         let vital = archive.vital();
+        let early = needed_before_rows(&kept);
         let tables = kept.iter().filter(|entry| entry.label == "TABLE");
         let tables: BTreeMap<EntryId, &Entry> = tables.map(|entry| (entry.id, *entry)).collect();
         for entry in kept {
@@ -213,6 +213,7 @@ impl Plan {
                 }
                 (Kind::Rights, _) | (Kind::Remark, _) => plan.rights.push(step()),
                 (Kind::EventTrigger, _) => plan.event_triggers.push(step()),
+                (_, Section::After) if early.contains(&entry.id) => plan.before.push(step()),
                 (Kind::Index | Kind::Constraint, _)
                     if !entry.needs.iter().any(|need| late.contains(need)) =>
                 {
@@ -242,6 +243,18 @@ impl Plan {
         }
         plan
     }
+}
+
+/// Returns the entries that the objects before the rows need. pg_dump may assign them to a later
+/// section, such as a function that needs a primary key and is a column's default.
+fn needed_before_rows(entries: &[&Entry]) -> BTreeSet<EntryId> {
+    let mut needed = BTreeSet::new();
+    for entry in entries.iter().rev() {
+        if entry.section == Section::Before || needed.contains(&entry.id) {
+            needed.extend(&entry.needs);
+        }
+    }
+    needed
 }
 
 /// Returns a step that grants a schema's privileges ahead of all others. An index is built as its

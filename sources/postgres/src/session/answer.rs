@@ -41,16 +41,17 @@ impl ServerInfo {
     }
 }
 
-/// Queries the server's properties. This is the first statement of a session.
+/// Queries the server's properties. This is the first statement of a session, so it runs under the
+/// database's search path and must qualify every name.
 pub(super) async fn ask(session: &Session) -> Result<ServerInfo, Fault> {
     let row = session
         .query_one(
-            "SELECT pg_catalog.current_setting('server_version_num')::int8,
+            "SELECT pg_catalog.current_setting('server_version_num')::pg_catalog.int8,
                     pg_catalog.current_setting('server_encoding'),
                     pg_catalog.current_setting('client_encoding'),
-                    pg_catalog.current_database()::text, current_user::text, pg_catalog.pg_backend_pid(),
-                    pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('is_superuser') = 'on',
-                    pg_catalog.current_setting('block_size')::int8",
+                    pg_catalog.current_database()::pg_catalog.text, current_user::pg_catalog.text, pg_catalog.pg_backend_pid(),
+                    pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('is_superuser')::pg_catalog.bool,
+                    pg_catalog.current_setting('block_size')::pg_catalog.int8",
             &[],
         )
         .await?;

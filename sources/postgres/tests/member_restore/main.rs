@@ -17,6 +17,7 @@ mod newer;
 mod noted;
 mod options;
 mod plan;
+mod rejected;
 mod scratch;
 mod store;
 mod tables;

@@ -1,5 +1,5 @@
-//! Handles the tables of an extension that the server lacks or refuses to create. Their rows are
-//! skipped, and everything else is restored.
+//! Handles the tables that the server refuses to create, or whose extension it lacks. Their rows
+//! are skipped, and everything else is restored.
 
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use super::reporter::RestoreReporter;
 use super::selection::{SelectedDatabase, SelectedRelation, broken};
 use crate::identifier::qualified;
-use crate::layout::{Handling, Oid, WholeReason};
-use crate::restore::{DatabaseRestore, Marks, RestoreProgress, exists};
+use crate::layout::{Handling, Layout, Oid, WholeReason};
+use crate::restore::{DatabaseRestore, Marks, RestoreProgress, durable_transaction, exists};
 use crate::session::Session;
 use crate::text_row::run;
 
@@ -20,43 +20,66 @@ pub(super) fn is_of_extension(relation: &SelectedRelation) -> bool {
     relation.layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration)
 }
 
-/// Finds the extension tables that were not created, reports each as a problem, and records it in
-/// the marks.
+/// Whether a table exists under its own name.
+pub(super) async fn is_present(session: &Session, layout: &Layout) -> Result<bool, Fault> {
+    exists(
+        session,
+        "to_regclass",
+        &qualified(&layout.schema, &layout.name),
+    )
+    .await
+}
+
+/// Finds the tables that were not created, reports each as a problem, and records it in the marks.
 pub(super) async fn look(
     new: &DatabaseRestore,
     database: &SelectedDatabase,
     reporter: &RestoreReporter,
 ) -> Result<BTreeSet<Oid>, Fault> {
-    let made = database.relations.iter().filter(|it| is_of_extension(it));
-    let made: Vec<&SelectedRelation> = made.collect();
-    if made.is_empty() {
-        return Ok(BTreeSet::new());
-    }
     let session = new.session().await?;
-    for relation in made {
+    let has_left_out = new.has_left_out(&session).await?;
+    for relation in &database.relations {
         let layout = &relation.layout;
-        let table = qualified(&layout.schema, &layout.name);
-        if exists(&session, "to_regclass", &table).await? {
+        let cause = match (is_of_extension(relation), has_left_out) {
+            (true, _) => "extension",
+            (false, true) => "table",
+            (false, false) => continue,
+        };
+        if is_present(&session, layout).await? {
             continue;
         }
         let name = layout.display_name();
         let what = format!(
-            "the rows of {} are missing, because its extension is missing",
+            "the rows of {} are missing, because the {cause} is missing",
             name.escape_debug()
         );
-        let mend = "restore the database again once the extension can be created";
-        reporter.problem(&what, Some(mend))?;
+        let mend = format!("restore the database again once the {cause} can be created");
+        reporter.problem(&what, Some(&mend))?;
         let mark = new.marks().once(&format!("{ABSENT}{}", layout.oid));
-        run(&session, "cannot mark a table as missing", &mark).await?;
+        run(
+            &session,
+            "cannot mark a table as missing",
+            &durable_transaction(&mark),
+        )
+        .await?;
     }
     absent(new.marks(), &session).await
 }
 
 /// Returns the tables that are marked as absent.
 pub(super) async fn absent(marks: &Marks, session: &Session) -> Result<BTreeSet<Oid>, Fault> {
-    let marks = marks.with_prefix(session, ABSENT).await?;
+    marked_tables(marks, session, ABSENT).await
+}
+
+/// Returns the tables whose OID follows `prefix` in a mark.
+pub(super) async fn marked_tables(
+    marks: &Marks,
+    session: &Session,
+    prefix: &str,
+) -> Result<BTreeSet<Oid>, Fault> {
+    let marks = marks.with_prefix(session, prefix).await?;
     let numbers = marks.iter().map(|mark| {
-        let number = mark.strip_prefix(ABSENT).and_then(|it| it.parse().ok());
+        let number = mark.strip_prefix(prefix).and_then(|it| it.parse().ok());
         number
             .map(Oid)
             .ok_or_else(|| broken("the restore's progress records are damaged"))

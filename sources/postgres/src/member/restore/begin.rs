@@ -6,12 +6,14 @@ use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore, Notes};
 use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::load::{NoProgress, OnRejection};
 use super::plan::{Contents, OWN_DATABASES, PlannedDatabase};
+use super::postponed::postpone_generated;
 use super::selection::{SelectedDatabase, SelectedRelation};
 use super::{RestoreReporter, Restorer, absent, skipped_objects};
 use crate::globals::GlobalStatement;
 use crate::layout::Oid;
-use crate::restore::{durable_transaction, usable_tablespaces};
+use crate::restore::{DatabaseRestore, durable_transaction, is_rejection, usable_tablespaces};
 use crate::schema::DumpTool;
 use crate::session::Session;
 use crate::text_row::run;
@@ -67,13 +69,27 @@ impl Restorer {
         } in plan.databases
         {
             let reporter = RestoreReporter::of(restore, &selected.name);
-            let mut missing = BTreeSet::new();
+            let mut skipped = BTreeSet::new();
             match (contents, maintenance.take()) {
                 (Contents::Database(new), maintenance) => {
                     definitions.options.tablespaces.clone_from(&tablespaces);
                     new.create(maintenance, restore.options.owners).await?;
-                    new.before(&definitions.steps(), &reporter).await?;
-                    missing = absent::look(&new, selected, &reporter).await?;
+                    let steps = definitions.steps();
+                    match new.before(&steps, &reporter).await {
+                        Err(fault) if is_rejection(&fault) && selected.chosen().is_none() => {
+                            Box::pin(self.load_extension_tables(
+                                restore,
+                                selected,
+                                &new,
+                                layer_reader,
+                            ))
+                            .await?;
+                            new.before_leniently(&steps, &reporter).await?;
+                        }
+                        other => other?,
+                    }
+                    skipped = absent::look(&new, selected, &reporter).await?;
+                    skipped.extend(postpone_generated(&new, selected).await?);
                 }
                 (Contents::Tables(both), maintenance) => {
                     drop(maintenance);
@@ -84,10 +100,42 @@ impl Restorer {
             }
             if restore.options.reads_rows() {
                 relations
-                    .extend(cut_all(selected, &missing, restore.part_size, layer_reader).await?);
+                    .extend(cut_all(selected, &skipped, restore.part_size, layer_reader).await?);
             }
         }
         Ok(relations)
+    }
+
+    /// Loads the tables of the extensions that exist so far. A definition may need their rows, such
+    /// as a PostGIS column with a custom coordinate system.
+    async fn load_extension_tables(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        new: &DatabaseRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        if restore.options.schema_only {
+            return Ok(());
+        }
+        let session = new.session().await?;
+        for relation in &database.relations {
+            if absent::is_of_extension(relation)
+                && absent::is_present(&session, &relation.layout).await?
+            {
+                let all = (&KeyRange::all(), OnRejection::Postpone);
+                self.load_range(
+                    restore,
+                    database,
+                    relation,
+                    all,
+                    layer_reader,
+                    &mut NoProgress,
+                )
+                .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Finds the pg_dump that dumps tables under their new names.
@@ -142,15 +190,15 @@ async fn make_globals(
     Ok(())
 }
 
-/// Splits all of a database's relations into spans, except those in `absent`.
+/// Splits all of a database's relations into spans, except those in `skipped`.
 async fn cut_all(
     database: &SelectedDatabase,
-    absent: &BTreeSet<Oid>,
+    skipped: &BTreeSet<Oid>,
     part_size: ByteCount,
     layer_reader: &dyn LayerReader,
 ) -> Result<Vec<LoggedRelation>, Fault> {
     let groups = database.groups();
-    // A relation that may be absent is never in a group.
+    // A group skips such relations when it is loaded.
     let together: BTreeSet<Oid> = groups
         .iter()
         .flat_map(|group| &group.relations)
@@ -158,7 +206,7 @@ async fn cut_all(
         .collect();
     let apart = database.relations.iter().filter(|relation| {
         let oid = &relation.layout.oid;
-        !together.contains(oid) && !absent.contains(oid)
+        !together.contains(oid) && !skipped.contains(oid)
     });
     let apart: Vec<&SelectedRelation> = apart.collect();
     let mut objects = Vec::with_capacity(apart.len());

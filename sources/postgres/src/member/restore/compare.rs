@@ -5,11 +5,12 @@ use futures::future::join;
 use holdfast_types::{ErrorCode, Fault, RowSum};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
+use tokio_postgres::types::Type;
 
 use super::selection::{SelectedDatabase, SelectedRelation};
 use super::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums, lock};
 use crate::fingerprint::{RowForms, fingerprint};
-use crate::layout::{FIRST_USER_OID, Handling, Layout, Oid, WholeReason};
+use crate::layout::{Column, FIRST_USER_OID, Handling, Layout, Oid, WholeReason};
 use crate::member::together::{ReadGroup, groups};
 use crate::restore::{LoadTarget, RestoreProgress, run_on_sessions};
 use crate::session::Session;
@@ -180,7 +181,14 @@ fn is_summed(session: &Session, layout: &Layout, target: &LoadTarget, loaded: &R
     loaded.bytes.0 <= SUMMED_BYTES
         && layout.handling != Handling::Whole(WholeReason::ExtensionConfiguration)
         && session.info().server_encoding == target.encoding
-        && columns.all(|column| !column.as_text && column.type_oid < FIRST_USER_OID)
+        && columns.all(reads_back_unchanged)
+}
+
+/// Whether the server sends a column's values exactly as it received them. It drops a leading
+/// newline from XML.
+fn reads_back_unchanged(column: &Column) -> bool {
+    let is_xml = [Type::XML.oid(), Type::XML_ARRAY.oid()].contains(&column.type_oid.0);
+    !column.as_text && column.type_oid < FIRST_USER_OID && !is_xml
 }
 
 /// Counts the rows of a table that can have come from the load. Returns `None` if they cannot be

@@ -1,18 +1,17 @@
 //! The end of a restore. It builds the objects that follow the rows, verifies the loaded data, and
 //! publishes.
 
-use async_trait::async_trait;
-use bytes::Bytes;
 use futures::FutureExt;
-use holdfast_source::{LayerReader, LoadProgress, LoggedRestore};
-use holdfast_types::{ByteCount, Fault, KeyRange, RowCount, RowSum};
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{Fault, KeyRange, RowSum};
 use std::collections::BTreeSet;
 
-use super::absent::{absent, is_of_extension};
+use super::absent::{absent, is_of_extension, is_present};
 use super::compare::compare;
 use super::definitions::DatabaseSchema;
-use super::load::parts_of;
+use super::load::{NoProgress, OnRejection, parts_of, table_of};
 use super::plan::is_bare;
+use super::postponed::{self, postponed};
 use super::related_objects::RelatedObjects;
 use super::selection::{SelectedDatabase, TargetDatabase};
 use super::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums};
@@ -28,22 +27,6 @@ use crate::session::{Purpose, Session};
 /// The mark that the target's contents were verified. The objects that follow the rows are only
 /// created after it.
 const COMPARED: &str = "phase/compared";
-
-/// Discards the progress of rows that are reloaded while finishing.
-struct NoProgress;
-
-#[async_trait]
-impl LoadProgress for NoProgress {
-    async fn advance(
-        &mut self,
-        _upto: Option<Bytes>,
-        _read: ByteCount,
-        _written: ByteCount,
-        _rows: RowCount,
-    ) -> Result<(), Fault> {
-        Ok(())
-    }
-}
 
 impl Restorer {
     /// See [`holdfast_source::LoggedSource::finish_restore`]. Finishes the databases one after the
@@ -250,8 +233,8 @@ impl Restorer {
         Ok(sum)
     }
 
-    /// Loads any missing parts, because a server crash empties unlogged tables. Then compares the
-    /// loaded sums with the backup's, and the target's contents with the sums.
+    /// Loads the parts that were postponed, or that a server crash took from unlogged tables. Then
+    /// compares the loaded sums with the backup's, and the target's contents with the sums.
     async fn settle_rows(
         &self,
         restore: &LoggedRestore,
@@ -277,19 +260,26 @@ impl Restorer {
         }
         let together = groups.iter().flat_map(|group| &group.relations);
         let together: BTreeSet<Oid> = together.map(|relation| relation.layout.oid).collect();
-        for relation in relations().filter(|relation| !together.contains(&relation.layout.oid)) {
+        let postponed = postponed(marks, session).await?;
+        let is_apart = |oid| postponed.contains(oid) || !together.contains(oid);
+        let mut apart: Vec<_> = relations().filter(|it| is_apart(&it.layout.oid)).collect();
+        // Other rows may need those of extensions, and generated columns may need any.
+        apart.sort_by_key(|it| (!is_of_extension(it), !it.layout.generated.is_empty()));
+        for relation in apart {
             let parts = parts_of(database, relation, layer_reader).await?;
-            if !parts
-                .iter()
-                .all(|part| done.contains(&format!("part/{part}")))
-            {
+            let is_done = |part| done.contains(&format!("part/{part}"));
+            if !parts.iter().all(is_done) {
                 is_compared = false;
-                let all = KeyRange::all();
+                let name = relation.layout.display_name();
+                restore
+                    .steps
+                    .begin(format!("remaining rows of {}", name.escape_debug()), 0, 0);
+                let all = (&KeyRange::all(), OnRejection::LeaveOut);
                 self.load_range(
                     restore,
                     database,
                     relation,
-                    &all,
+                    all,
                     layer_reader,
                     &mut NoProgress,
                 )
@@ -298,12 +288,11 @@ impl Restorer {
         }
         let mut sums = Sums::new();
         for (part, note) in marks.part_notes(session).await? {
-            let oid = part.split('/').next().and_then(|oid| oid.parse().ok());
-            let oid = oid.ok_or_else(|| {
+            let oid = table_of(&part).ok_or_else(|| {
                 super::selection::broken("the records of the loaded parts are damaged")
             })?;
             let sum: RowSum = from_json(note.as_bytes())?;
-            sums.entry(Oid(oid)).or_default().merge(&sum);
+            sums.entry(oid).or_default().merge(&sum);
         }
         let mut total = RowSum::default();
         for relation in relations() {
@@ -311,17 +300,15 @@ impl Restorer {
             compare(database, relation, &loaded)?;
             total.merge(&loaded);
         }
+        let reporter = RestoreReporter::of(restore, &database.name);
+        let differing = postponed::report(database, destination, session, &reporter).await?;
+        total.rows.0 = total.rows.0.saturating_sub(differing.missing_rows);
         if !is_compared && !restore.options.schema_only {
-            let reporter = RestoreReporter::of(restore, &database.name);
+            let exact = relations().filter(|it| !differing.tables.contains(&it.layout.oid));
             let tables = database.relations.len();
             reporter.phase("comparing the rows", tables, total.bytes.0);
-            let compared = self.compare_held(
-                database,
-                relations().collect(),
-                destination,
-                &sums,
-                &reporter,
-            );
+            let compared =
+                self.compare_held(database, exact.collect(), destination, &sums, &reporter);
             if let Err(fault) = compared.await {
                 // The mismatch may come from a server crash just before, which empties unlogged
                 // tables but damages nothing. In that case this session, which predates the
@@ -364,14 +351,8 @@ impl Restorer {
         let session = self.target.connect(place, Purpose::Data).await?;
         for relation in &database.relations {
             let layout = &relation.layout;
-            if is_of_extension(relation)
-                && !exists(
-                    &session,
-                    "to_regclass",
-                    &qualified(&layout.schema, &layout.name),
-                )
-                .await?
-            {
+            let may_be_absent = is_of_extension(relation) || database.chosen().is_none();
+            if may_be_absent && !is_present(&session, layout).await? {
                 continue;
             }
             let (mut schema, mut table) = (&layout.schema, &layout.name);
@@ -386,7 +367,7 @@ impl Restorer {
     }
 }
 
-/// Keeps the values whose sequences exist. A missing extension's sequences do not.
+/// Keeps the values whose sequences exist. Those of a missing extension or table may not.
 async fn present(
     session: &Session,
     values: Vec<SequenceValue>,

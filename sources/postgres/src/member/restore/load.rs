@@ -1,5 +1,7 @@
 //! Loads rows. Each part has its own transaction, which also records its mark.
 
+use async_trait::async_trait;
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_source::{LayerReader, LoadProgress, LoggedRestore, TupleBlock};
@@ -7,9 +9,9 @@ use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, Relation, RowCount, 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use tokio_postgres::error::SqlState;
 
 use super::begin::bound;
+use super::postponed::{postpone, postponed};
 use super::relation_changes::{ChangedParts, RelationChanges, unchanged};
 use super::selection::{BaseObject, SelectedDatabase, SelectedRelation, Selection};
 use super::{Destination, Restorer, lock};
@@ -17,9 +19,10 @@ use crate::fingerprint::RowForms;
 use crate::layout::Oid;
 use crate::member::catalog::{split_relation_id, to_json};
 use crate::restore::{
-    LoadOutcome, LoadTarget, RowBlock, load_noted, prefer_fast_compression, verify_noted,
+    LoadOutcome, LoadTarget, RowBlock, is_check_violation, load_noted, prefer_fast_compression,
+    verify_noted,
 };
-use crate::session::{Session, sql_state};
+use crate::session::Session;
 use crate::tuple::take;
 
 /// The number of blocks that are prepared while one is sent.
@@ -83,6 +86,36 @@ fn last_part(oid: Oid) -> String {
     format!("{oid}/c/end")
 }
 
+/// Returns the table that a part belongs to, or `None` for a group's part.
+pub(super) fn table_of(part: &str) -> Option<Oid> {
+    part.split_once('/')?.0.parse().ok().map(Oid)
+}
+
+/// What a load does if the server rejects rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnRejection {
+    /// It leaves their part to the end of the restore.
+    Postpone,
+    /// It loads all the rows that it can.
+    LeaveOut,
+}
+
+/// Discards the progress of rows that are loaded outside a span.
+pub(super) struct NoProgress;
+
+#[async_trait]
+impl LoadProgress for NoProgress {
+    async fn advance(
+        &mut self,
+        _upto: Option<Bytes>,
+        _read: ByteCount,
+        _written: ByteCount,
+        _rows: RowCount,
+    ) -> Result<(), Fault> {
+        Ok(())
+    }
+}
+
 /// Loads parts of one relation.
 struct PartLoader<'a> {
     restorer: &'a Restorer,
@@ -123,7 +156,8 @@ impl Restorer {
             return loading.await;
         }
         let (database, relation) = find(&selection, relation)?;
-        self.load_range(restore, database, relation, &range, layer_reader, progress)
+        let range = (&range, OnRejection::Postpone);
+        self.load_range(restore, database, relation, range, layer_reader, progress)
             .await
     }
 
@@ -134,11 +168,12 @@ impl Restorer {
         restore: &LoggedRestore,
         database: &SelectedDatabase,
         relation: &SelectedRelation,
-        range: &KeyRange,
+        (range, on_rejection): (&KeyRange, OnRejection),
         layer_reader: &dyn LayerReader,
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
-        let loaded = self.load_parts(restore, database, relation, range, layer_reader, progress);
+        let parts = (range, on_rejection);
+        let loaded = self.load_parts(restore, database, relation, parts, layer_reader, progress);
         self.put_checks_off(
             restore,
             database,
@@ -158,7 +193,7 @@ impl Restorer {
         loaded: Result<(), Fault>,
     ) -> Result<(), Fault> {
         match loaded {
-            Err(fault) if sql_state(&fault) == Some(SqlState::CHECK_VIOLATION.code()) => {
+            Err(fault) if is_check_violation(&fault) => {
                 let destination = self.destination(restore, database).await?;
                 let table = table.map_or(0, |oid| oid.0);
                 let load = format!("{table}/{:x}", range.start);
@@ -179,7 +214,7 @@ impl Restorer {
         restore: &LoggedRestore,
         database: &SelectedDatabase,
         relation: &SelectedRelation,
-        range: &KeyRange,
+        (range, on_rejection): (&KeyRange, OnRejection),
         layer_reader: &dyn LayerReader,
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
@@ -189,7 +224,8 @@ impl Restorer {
             .changed(restore.job, database, relation, layer_reader)
             .await?;
         let destination = self.destination(restore, database).await?;
-        let target = destination.load_target(database, layout)?;
+        let mut target = destination.load_target(database, layout)?;
+        target.is_lenient = on_rejection == OnRejection::LeaveOut;
         let session = destination.session().await?;
         prefer_fast_compression(&session).await?;
         let forms = RowForms::read(&session, layout, &target.schema, &target.table).await?;
@@ -270,7 +306,7 @@ impl PartLoader<'_> {
     async fn tell(
         &self,
         progress: &mut dyn LoadProgress,
-        upto: bytes::Bytes,
+        upto: Bytes,
         done: PartTotals,
     ) -> Result<(), Fault> {
         let written = match self.writes {
@@ -282,12 +318,13 @@ impl PartLoader<'_> {
             .await
     }
 
+    /// Loads a part. Returns `None` if it was postponed.
     async fn part(
         &self,
         part: &str,
         rows: BoxStream<'_, Result<RowBlock, Fault>>,
         sum: &Mutex<RowSum>,
-    ) -> Result<LoadOutcome, Fault> {
+    ) -> Result<Option<LoadOutcome>, Fault> {
         // Prepare the first rows before taking a stream.
         let mut rows = rows.peekable();
         Pin::new(&mut rows).peek().await;
@@ -300,9 +337,19 @@ impl PartLoader<'_> {
         };
         let marks = self.destination.marks();
         if !self.writes {
-            return verify_noted(&self.session, marks, part, rows, note).await;
+            return verify_noted(&self.session, marks, part, rows, note)
+                .await
+                .map(Some);
         }
-        load_noted(&self.session, marks, &self.target, part, rows, note).await
+        match load_noted(&self.session, marks, &self.target, part, rows, note).await {
+            Err(fault)
+                if !self.target.is_lenient && marks.rejects_rows(&self.session, &fault).await? =>
+            {
+                postpone(marks, &self.session, &[self.oid].into()).await?;
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
     }
 
     /// Loads the rows of a base object that are still valid.
@@ -370,6 +417,11 @@ impl PartLoader<'_> {
             while self.batch(&parts, &sum).await?.rows > 0 {}
             number += 1;
         }
+        // The last part stands for all the earlier ones, so it must wait for postponed ones.
+        let postponed = postponed(self.destination.marks(), &self.session).await?;
+        if postponed.contains(&self.oid) && !self.target.is_lenient {
+            return Ok(());
+        }
         let none = Mutex::new(RowSum::default());
         let part = last_part(self.oid);
         self.part(&part, stream::empty().boxed(), &none).await?;
@@ -393,20 +445,19 @@ impl PartLoader<'_> {
     }
 }
 
-fn loaded(outcome: LoadOutcome, read: u64, sum: &Mutex<RowSum>) -> PartTotals {
+fn loaded(outcome: Option<LoadOutcome>, read: u64, sum: &Mutex<RowSum>) -> PartTotals {
     match outcome {
-        LoadOutcome::Loaded { .. } => PartTotals {
+        Some(LoadOutcome::Loaded { .. }) => PartTotals {
             read,
             sum: *lock(sum),
         },
-        LoadOutcome::AlreadyLoaded => PartTotals::default(),
+        Some(LoadOutcome::AlreadyLoaded) | None => PartTotals::default(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
 
     #[test]
     fn ranges_are_of_objects_and_then_of_changed_rows() {

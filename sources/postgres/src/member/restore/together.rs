@@ -13,6 +13,9 @@ use holdfast_types::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::absent::absent;
+use super::load::table_of;
+use super::postponed::{postpone, postponed};
 use super::relation_changes::{RelationChanges, unchanged};
 use super::selection::{Base, BaseObject, SelectedDatabase, SelectedRelation, Selection, broken};
 use super::{Destination, Restorer};
@@ -187,15 +190,8 @@ struct GroupLoader<'a> {
     destination: Destination,
     session: Session,
     layer_reader: &'a dyn LayerReader,
-    /// The tables that were loaded individually, before a release that supports groups resumed this
-    /// restore.
-    alone: BTreeSet<Oid>,
-}
-
-/// Returns the table that a part belongs to, or `None` for a group's part.
-fn table_of(mark: &str) -> Option<Oid> {
-    let (table, _) = mark.strip_prefix("part/")?.split_once('/')?;
-    table.parse().ok().map(Oid)
+    /// The tables that are absent or postponed, or that a release without groups has loaded.
+    skipped: BTreeSet<Oid>,
 }
 
 /// Consecutive tables of a group in one shared object.
@@ -239,9 +235,20 @@ impl Restorer {
         let destination = self.destination(restore, database).await?;
         let session = destination.session().await?;
         prefer_fast_compression(&session).await?;
-        let parts = destination.marks().with_prefix(&session, "part/").await?;
+        let marks = destination.marks();
+        let (parts, mut skipped, absent) = try_join!(
+            marks.with_prefix(&session, "part/"),
+            postponed(marks, &session),
+            absent(marks, &session)
+        )?;
+        skipped.extend(absent);
+        skipped.extend(
+            parts
+                .iter()
+                .filter_map(|mark| table_of(mark.strip_prefix("part/")?)),
+        );
         let loader = GroupLoader {
-            alone: parts.iter().filter_map(|mark| table_of(mark)).collect(),
+            skipped,
             restorer: self,
             restore,
             database,
@@ -289,7 +296,7 @@ impl GroupLoader<'_> {
             return Ok(GroupTotals::default());
         }
         let mut relations = group.relations.clone();
-        relations.retain(|relation| !self.alone.contains(&relation.layout.oid));
+        relations.retain(|relation| !self.skipped.contains(&relation.layout.oid));
         let mut targets = Vec::with_capacity(relations.len());
         for relation in &relations {
             let target = (self.destination).load_target(self.database, &relation.layout)?;
@@ -315,12 +322,22 @@ impl GroupLoader<'_> {
         if self.restore.options.schema_only {
             rows.clear();
         }
-        let outcome = load_together(&self.session, marks, &part, &rows, &notes).await?;
+        let outcome = load_together(&self.session, marks, &part, &rows, &notes).await;
         drop(stream);
-        Ok(match outcome {
-            LoadOutcome::Loaded { .. } => loaded,
-            LoadOutcome::AlreadyLoaded => GroupTotals::default(),
-        })
+        match outcome {
+            Ok(LoadOutcome::Loaded { .. }) => return Ok(loaded),
+            Ok(LoadOutcome::AlreadyLoaded) => {}
+            Err(fault) if !marks.rejects_rows(&self.session, &fault).await? => return Err(fault),
+            // The tables are then loaded one by one. The group's mark keeps any other worker from
+            // loading them too.
+            Err(_) if marks.begin(&self.session, &mark).await? => {
+                let tables = relations.iter().map(|it| it.layout.oid).collect();
+                postpone(marks, &self.session, &tables).await?;
+                self.session.execute("COMMIT").await?;
+            }
+            Err(_) => {}
+        }
+        Ok(GroupTotals::default())
     }
 
     /// Reads the base rows of a group's tables. Each shared object is read once for each run of
