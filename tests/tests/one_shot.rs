@@ -483,6 +483,7 @@ fn one_bad_thing_never_stops_the_others() {
         .rsplit_once(" succeeded with ")
         .expect("problems");
     for text in [
+        "database closed is missing",
         "public.secret",
         "view public.seen",
         "view public.twice",

@@ -74,8 +74,12 @@ async fn plan(
     if chosen.is_empty() {
         return Ok(Vec::new());
     }
-    let named = closed.iter().filter(|_| backup.partial);
-    let mut relations: Vec<_> = named.map(partial::database).collect();
+    let mut relations = Vec::new();
+    for database in &closed {
+        if let Some(obstacle) = report.obstacle(&database.name) {
+            relations.push(unreadable(backup, database, &obstacle.message)?);
+        }
+    }
     if parents.is_empty() {
         left_out::note_unused_exclusions(member, backup, &present, &chosen).await?;
     }
@@ -97,7 +101,7 @@ async fn plan(
     if let Some(parent) = parents.values().next() {
         fork_after(member, backup, parent, &identity).await?;
     }
-    let mut failures = Vec::new();
+    let (mut failures, mut has_others) = (Vec::new(), false);
     member.unplaced.add(backup.hold);
     for database in &chosen {
         let started = match parents.get(&database.oid) {
@@ -105,15 +109,19 @@ async fn plan(
             None => start(member, backup, database, &identity, &report).await,
         };
         match started {
-            Ok(started) => relations.extend(started),
+            Ok(started) => {
+                has_others |= !started.is_empty();
+                relations.extend(started);
+            }
             Err(fault) if left_out::affects_only_one_database(&fault) => {
+                relations.push(unreadable(backup, database, &fault.message)?);
                 failures.push((database.name.as_str(), fault));
             }
             Err(fault) => return Err(fault.context(&database.name)),
         }
         backup.steps.clear();
     }
-    left_out::skip_failed_databases(backup, failures, !relations.is_empty())?;
+    left_out::skip_failed_databases(backup, failures, has_others)?;
     Ok(relations)
 }
 
@@ -345,7 +353,19 @@ fn database_plan(
         exclude: backup.job_options.exclude.clone(),
         is_exact: false,
         covered: Vec::new(),
+        unreadable: None,
     }
+}
+
+/// Plans a database that cannot be backed up, so that restores can say that it is missing.
+fn unreadable(
+    backup: &LoggedBackup,
+    database: &Database,
+    why: &str,
+) -> Result<LoggedRelation, Fault> {
+    let mut plan = database_plan(backup, database, (0, 0), None);
+    plan.unreadable = Some(why.to_owned());
+    settling(plan, 0)
 }
 
 /// Continues a chain. Its hold must still exist.

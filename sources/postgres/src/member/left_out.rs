@@ -390,10 +390,7 @@ pub(super) fn keep_readable(
     chosen: Vec<Database>,
     report: &Report,
 ) -> Result<(Vec<Database>, Vec<Database>), Fault> {
-    let obstacle = |database: &Database| {
-        let mut reports = report.databases.iter();
-        reports.find(|it| it.name == database.name)?.obstacle()
-    };
+    let obstacle = |database: &Database| report.obstacle(&database.name);
     // The provider denies all access to these databases. That cannot be fixed, and they hold no
     // user data.
     let is_everybodys = |database: &Database| {

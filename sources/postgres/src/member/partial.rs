@@ -8,14 +8,6 @@ use super::catalog::{relation_id, table_name};
 use crate::catalog::Database;
 use crate::layout::{Layout, Oid};
 
-/// Builds a marker relation for a database that exists but cannot be read.
-pub(super) fn database(database: &Database) -> LoggedRelation {
-    told(
-        relation_id(database.oid, Oid(0)),
-        TableName::of_database(&database.name),
-    )
-}
-
 /// Builds a marker relation, which has no spans and no definition.
 fn told(id: RelationId, name: TableName) -> LoggedRelation {
     LoggedRelation {

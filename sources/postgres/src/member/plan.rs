@@ -31,6 +31,9 @@ pub(super) struct DatabasePlan {
     /// The named relations that have no plan of their own. They stay covered if they are renamed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) covered: Vec<Oid>,
+    /// Why the database cannot be backed up. Settling then only records that in the layer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) unreadable: Option<String>,
 }
 
 /// The source of a database's changes.

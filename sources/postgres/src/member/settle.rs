@@ -28,7 +28,7 @@ use super::left_out::{Gaps, Omissions, report_unknown_sequences};
 use super::plan::{DatabasePlan, LogPlan, database_plan};
 use super::scratch_dirs::ScratchDir;
 use super::unreadable::UnreadRelation;
-use super::{PostgresMember, noted, stamps, throttle, unreadable};
+use super::{PostgresMember, any_database, noted, stamps, throttle, unreadable};
 use crate::catalog::RelationFacts;
 use crate::changes::wait_until_flushed;
 use crate::coverage::covered_relations;
@@ -82,6 +82,10 @@ pub(super) async fn settle(
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
     let plan = database_plan(relation)?;
+    if let Some(why) = &plan.unreadable {
+        let session = any_database(member).await?;
+        return without::record(&session, &plan, Some(why.clone()), layer_writer).await;
+    }
     let mut own = backup.clone();
     own.job_options.exclude.clone_from(&plan.exclude);
     let backup = &own;

@@ -169,6 +169,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// Returns the finding that blocks a whole database, if any.
+    pub(crate) fn obstacle(&self, database: &str) -> Option<&Finding> {
+        let mut reports = self.databases.iter();
+        reports.find(|it| it.name == database)?.obstacle()
+    }
+
     /// All findings, the server's first.
     pub fn all_findings(&self) -> impl Iterator<Item = &Finding> {
         let databases = self.databases.iter().flat_map(|database| {

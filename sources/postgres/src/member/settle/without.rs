@@ -19,6 +19,7 @@ use crate::member::left_out::Gaps;
 use crate::member::plan::DatabasePlan;
 use crate::member::unreadable::{UnreadRelation, of_relation, server_session};
 use crate::schema::try_connection;
+use crate::session::Session;
 
 /// Ends the settling of a failed database. Its slot stays, because this layer may never be
 /// committed. The next layer starts the database afresh, or drops the slot.
@@ -52,20 +53,33 @@ pub(super) async fn leave_out(
     };
     let name = plan.name.escape_debug();
     let what = format!("database {name} is not in the backup: {why}");
-    let mut missing = MissingObjects::default();
     // A dropped database is only a problem if it was requested by name.
-    if is_there || backup.target != Target::Source {
+    let is_missing = is_there || backup.target != Target::Source;
+    if is_missing {
         let earlier = format!(
             "recover it from an earlier backup with `holdfast restore --database {name} --as-of TIME`"
         );
         let mend = fault.hint.as_deref().unwrap_or(&earlier);
         backup.notes.problem(what, Some(mend))?;
-        missing.0.insert(String::new(), why);
     } else {
         backup.notes.add(what);
     }
-    let position = last_before(log_end(&session).await?);
-    let at = Hlc::at(view::clock(&session).await?);
+    record(&session, plan, is_missing.then_some(why), layer_writer).await
+}
+
+/// Records that the layer lacks a database. With a reason, restores report it as missing.
+///
+/// # Errors
+/// Any error from the server or the layer writer.
+pub(super) async fn record(
+    session: &Session,
+    plan: &DatabasePlan,
+    why: Option<String>,
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<SettledDatabase, Fault> {
+    let missing = MissingObjects(why.map(|why| (String::new(), why)).into_iter().collect());
+    let position = last_before(log_end(session).await?);
+    let at = Hlc::at(view::clock(session).await?);
     layer_writer.catalog(no_catalog()).await?;
     layer_writer.advance(None, ByteCount(0)).await?;
     Ok(SettledDatabase {
@@ -77,7 +91,8 @@ pub(super) async fn leave_out(
             dropped_at: Some(position),
             definition: missing.definition(),
         }],
-        keeps_history: plan.log.is_some(),
+        // For a database that was never read, the others decide.
+        keeps_history: plan.log.is_some() || plan.unreadable.is_some(),
     })
 }
 
