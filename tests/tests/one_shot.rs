@@ -506,6 +506,9 @@ fn one_bad_thing_never_stops_the_others() {
     let output = run(&[&restore[..], &less].concat());
     assert_eq!(output.code, 8, "{}\n{}", output.stdout, output.stderr);
     assert_eq!(other.psql("less", tables), "orders");
+    let error = run(&[&restore[..], &["--database", "closed"]].concat()).stderr;
+    assert!(error.contains("may not connect"), "{error}");
+    assert!(!error.contains("similar names"), "{error}");
 }
 
 /// A damaged table affects neither the other tables nor its database. Requesting it by name fails

@@ -355,8 +355,10 @@ impl<'chain> LayerContents<'chain> {
                 format!("the backup has no {what} \"{name}\""),
             )
             .hint(match self.chain.names_like(name).as_slice() {
-                [] => SHOW_BACKUP.to_owned(),
-                names => format!("similar names: {}; {SHOW_BACKUP}", names.join(", ")),
+                names @ [_, ..] if self.manifest.why_missing(name).is_none() => {
+                    format!("similar names: {}; {SHOW_BACKUP}", names.join(", "))
+                }
+                _ => SHOW_BACKUP.to_owned(),
             })
         };
         match self.manifest.why_missing(name) {
