@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The required software: name, the path of one of its files, and Debian package.
-const NEEDED: [(&str, &str, &str); 13] = [
+const NEEDED: [(&str, &str, &str); 14] = [
     // The server of most PostgreSQL tests, with `psql` and `pgbench`.
     (
         "PostgreSQL 15",

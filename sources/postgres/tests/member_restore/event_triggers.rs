@@ -17,8 +17,7 @@ const AUDITED: &str = "CREATE TABLE audit (id serial PRIMARY KEY, tag text);
 
 const ALWAYS: &str = "ALTER EVENT TRIGGER audited ENABLE ALWAYS";
 
-const LEFT: &str =
-    "SELECT count(*), (SELECT count(*) FROM pg_publication) FROM pg_replication_slots";
+const LEFT: &str = "SELECT count(*), (SELECT count(*) FROM pg_publication) FROM pg_replication_slots WHERE NOT temporary";
 
 fn audited(options: Options) -> (Server, String, Target) {
     let server = Server::start(options);
