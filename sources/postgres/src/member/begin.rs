@@ -1,21 +1,19 @@
 //! The start of a backup: placing the hold and planning.
 
+mod settling;
+
 use bytes::Bytes;
 use futures::future::join;
 use holdfast_source::{LoggedBackup, LoggedRelation};
-use holdfast_types::{
-    ByteCount, ErrorCode, Fault, KeyRange, Position, Relation, TableName, Target, TargetIndex,
-};
+use holdfast_types::{ErrorCode, Fault, TableName, Target, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::catalog::{
-    DatabaseCatalog, RelationEntry, relation_id, split_relation_id, table_name, to_json,
-};
+use super::catalog::{DatabaseCatalog, RelationEntry, split_relation_id, table_name};
 use super::cut::{RelationSize, cut, keep_largest, parts_per_span, with_spans};
 use super::failover::fork_after;
 use super::left_out::{self, Gaps, blocking};
-use super::plan::{DatabasePlan, LogPlan};
+use super::plan::LogPlan;
 use super::stamps::{self, DatabaseStamps};
 use super::{PostgresMember, budget, noted, partial, throttle};
 use crate::catalog::{self, Database, databases, half_dropped};
@@ -27,6 +25,7 @@ use crate::layout::{Layout, Lsn, Oid};
 use crate::preflight::{self, Mode, Request};
 use crate::replication::{ReplicationSession, SystemIdentity};
 use crate::session::{Purpose, Session};
+use settling::{database_plan, settling, unreadable};
 
 /// See [`holdfast_source::LoggedSource::begin`].
 pub(super) async fn begin(
@@ -338,36 +337,6 @@ pub(super) async fn system(session: &Session) -> Result<(u64, u32), Fault> {
     }
 }
 
-fn database_plan(
-    backup: &LoggedBackup,
-    database: &Database,
-    (system_id, timeline): (u64, u32),
-    log: Option<LogPlan>,
-) -> DatabasePlan {
-    DatabasePlan {
-        database: database.oid,
-        name: database.name.clone(),
-        system_id,
-        timeline,
-        log,
-        exclude: backup.job_options.exclude.clone(),
-        is_exact: false,
-        covered: Vec::new(),
-        unreadable: None,
-    }
-}
-
-/// Plans a database that cannot be backed up, so that restores can say that it is missing.
-fn unreadable(
-    backup: &LoggedBackup,
-    database: &Database,
-    why: &str,
-) -> Result<LoggedRelation, Fault> {
-    let mut plan = database_plan(backup, database, (0, 0), None);
-    plan.unreadable = Some(why.to_owned());
-    settling(plan, 0)
-}
-
 /// Continues a chain. Its hold must still exist.
 async fn continue_chain(
     member: &PostgresMember,
@@ -593,20 +562,4 @@ async fn look(
     let gaps = Gaps::find(session, backup, database).await?;
     let left = (facts.into_iter()).filter(|facts| !gaps.has(facts.layout.oid));
     Ok((left.map(RelationSize::from).collect(), stamps))
-}
-
-/// Builds a database's settling relation, which reads about `bytes` bytes.
-fn settling(plan: DatabasePlan, bytes: u64) -> Result<LoggedRelation, Fault> {
-    let start = plan.log.as_ref().map_or(0, |log| log.start.0);
-    Ok(LoggedRelation {
-        relation: Relation {
-            id: relation_id(plan.database, Oid(0)),
-            name: TableName::of_database(&plan.name),
-            created_at: Position::Lsn(holdfast_types::Lsn::at(start)),
-            dropped_at: None,
-            definition: to_json(&plan)?.to_vec(),
-        },
-        spans: vec![(KeyRange::all(), ByteCount(bytes.max(1)))],
-        settles: true,
-    })
 }
