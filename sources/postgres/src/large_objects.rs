@@ -219,8 +219,7 @@ pub async fn restore(
     let written = async {
         create(session, objects, owners, rights).await?;
         write(session, chunks).await?;
-        let end = "SET LOCAL synchronous_commit = on; COMMIT";
-        run(session, context, end).await
+        run(session, context, "COMMIT").await
     }
     .await;
     if written.is_err() {

@@ -56,5 +56,4 @@ pub(crate) use rejected_rows::{RowDifferences, is_check_violation};
 pub(crate) use schema_editor::exists;
 pub use staging::{StagedTable, TableRestore};
 pub use target::Target;
-pub(crate) use target::durable_transaction;
 pub(crate) use test_database::mark_in;

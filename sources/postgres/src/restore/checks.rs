@@ -1,7 +1,7 @@
 //! Defers check constraints that call functions until all rows are loaded, because a function may
 //! read tables that are still empty. Foreign keys of extension tables are deferred too.
 
-use super::marks::Marks;
+use super::marks::{Marks, commit_asynchronously};
 use super::progress::RestoreProgress;
 use super::refused::StepFallback;
 use super::work_database::WorkDatabase;
@@ -89,7 +89,7 @@ impl WorkDatabase {
         let keys = format!("UNION ALL {CONFIGURATION_KEYS}");
         self.take_away(session, (MAY_REFUSE, &keys), running_paths)
             .await?;
-        self.marks.flush(session, "checks taken away").await
+        Ok(())
     }
 
     /// Removes all remaining checks, because one rejected a row of `load`. Returns whether that load
@@ -137,6 +137,7 @@ impl WorkDatabase {
                 format!("{CHECKS} {condition} AND {PLACE} IN ({})", names.join(", "))
             }
         };
+        commit_asynchronously(session).await?;
         // Once a parent's check is removed, a child's own check is no longer inherited, and the
         // next round finds it.
         loop {
@@ -177,6 +178,7 @@ impl WorkDatabase {
                 number += 1;
             }
         }
+        self.marks.flush(session, "checks taken away").await?;
         Ok(number > first)
     }
 
@@ -196,6 +198,7 @@ impl WorkDatabase {
         }
         drop(session);
         let session = self.open_to_compute().await?;
+        commit_asynchronously(&session).await?;
         let done = self.marks.with_prefix(&session, "back/").await?;
         let lookups = self.marks.notes(&session, LOOKUP).await?;
         let lookups: BTreeMap<String, String> = lookups.into_iter().collect();

@@ -353,10 +353,7 @@ impl DatabaseRestore {
             .report_recorded_problems(&session, progress)
             .await?;
         let context = "cannot finish the database";
-        let begin = format!(
-            "BEGIN; SET LOCAL synchronous_commit = on; {}",
-            self.work_db.marks.drop_statement()
-        );
+        let begin = format!("BEGIN; {}", self.work_db.marks.drop_statement());
         run(&session, context, &begin).await?;
         self.work_db
             .make_event_triggers(&session, &plan.event_triggers, progress)

@@ -6,7 +6,6 @@
 
 use super::database::DatabaseRestore;
 use super::target::Target;
-use super::target::durable_transaction;
 use crate::globals::DatabaseFacts;
 use crate::identifier::{literal, quote};
 use crate::session::Session;
@@ -93,7 +92,7 @@ impl DatabaseRestore {
     pub(super) async fn release_claim(&self) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
         let sql = format!("DROP SCHEMA IF EXISTS {}", quote(&self.sign()));
-        run(&session, CONTEXT, &durable_transaction(&sql)).await
+        run(&session, CONTEXT, &sql).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! Builds indexes in parallel, largest tables first, and turns the unique ones into constraints.
 
+use super::marks::commit_asynchronously;
 use super::pool::run_on_sessions;
 use super::progress::RestoreProgress;
 use super::refused::StepFallback;
@@ -156,6 +157,7 @@ pub(super) async fn run_in_parallel(
     let sessions = run_on_sessions(limits.sessions, left, |groups| async move {
         let session = work_db.open_as_application().await?;
         run(&session, "cannot set up a session", &limits.settings()).await?;
+        commit_asynchronously(&session).await?;
         let pid = session.info().pid;
         for group in groups {
             let steps: Vec<&Step> = group.iter().map(|(_, step)| step).collect();
@@ -171,7 +173,6 @@ pub(super) async fn run_in_parallel(
                 progress.ended(&step.name, *bytes);
             }
         }
-        work_db.marks.flush(&session, phase).await?;
         work_db.pass_on(session);
         Ok(())
     });
@@ -182,7 +183,8 @@ pub(super) async fn run_in_parallel(
         outcome
     };
     let (outcome, ()) = join(all, running.watch(watcher, progress, over)).await;
-    outcome
+    outcome?;
+    work_db.marks.flush(watcher, phase).await
 }
 
 /// The running steps: for each session's pid, the step's name and its table's size.

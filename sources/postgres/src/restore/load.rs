@@ -119,9 +119,8 @@ pub async fn load_noted(
     };
     match loaded {
         Ok(rows) => {
-            // A part that is reported as loaded must survive a server crash.
             let noted = note().map_or(String::new(), |note| marks.note_statement(part, &note));
-            let end = format!("{noted} SET LOCAL synchronous_commit = on; COMMIT");
+            let end = format!("{noted} COMMIT");
             run(session, &context, &end).await?;
             Ok(LoadOutcome::Loaded { rows })
         }
@@ -159,7 +158,7 @@ pub(crate) async fn verify_noted(
         return Ok(LoadOutcome::AlreadyLoaded);
     }
     let noted = note().map_or(String::new(), |note| marks.note_statement(part, &note));
-    let end = format!("{noted} SET LOCAL synchronous_commit = on; COMMIT");
+    let end = format!("{noted} COMMIT");
     run(session, context, &end).await?;
     Ok(LoadOutcome::Loaded { rows: count })
 }

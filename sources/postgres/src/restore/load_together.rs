@@ -43,10 +43,7 @@ pub(crate) async fn load_together(
         let notes: String = notes
             .map(|(part, note)| marks.note_statement(part, note))
             .collect();
-        // A part that is reported as loaded must survive a server crash.
-        let end = format!(
-            "SET LOCAL client_encoding = 'UTF8'; {notes} SET LOCAL synchronous_commit = on; COMMIT"
-        );
+        let end = format!("SET LOCAL client_encoding = 'UTF8'; {notes} COMMIT");
         run(session, context, &end).await?;
         Ok::<_, Fault>(rows)
     };

@@ -192,19 +192,31 @@ impl Marks {
         begin_in(session, &self.fleeting_table(), mark).await
     }
 
-    /// Makes all earlier commits durable, regardless of the session's `synchronous_commit`.
+    /// Makes the earlier commits of all sessions durable, and this session's later ones.
     ///
     /// # Errors
     /// The server returns an error.
     pub async fn flush(&self, session: &Session, phase: &str) -> Result<(), Fault> {
         let sql = format!(
-            "BEGIN; SET LOCAL synchronous_commit = on; INSERT INTO {} VALUES ({}, pg_catalog.now()::pg_catalog.text) \
-             ON CONFLICT (mark) DO UPDATE SET note = excluded.note; COMMIT",
+            "SET synchronous_commit = on; INSERT INTO {} VALUES ({}, pg_catalog.now()::pg_catalog.text) \
+             ON CONFLICT (mark) DO UPDATE SET note = excluded.note",
             self.table(),
             literal(&format!("phase/{phase}"))
         );
         run(session, "cannot end a phase of the restore", &sql).await
     }
+}
+
+/// Lets a session commit without waiting for the disk, for a phase of many small steps. The phase
+/// must end with [`Marks::flush`] on a session that was open throughout. That fails after a server
+/// crash, and the next attempt repeats the lost steps.
+pub(super) async fn commit_asynchronously(session: &Session) -> Result<(), Fault> {
+    run(
+        session,
+        "cannot set up a session",
+        "SET synchronous_commit = off",
+    )
+    .await
 }
 
 /// Rolls back a transaction that a cancelled call left open. Sends nothing if there is none, to

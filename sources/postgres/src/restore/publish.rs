@@ -4,7 +4,6 @@ use super::database::DatabaseRestore;
 use super::plan::roles;
 use super::progress::RestoreProgress;
 use super::refused::reason;
-use super::target::durable_transaction;
 use crate::globals::GlobalStatement;
 use crate::identifier::{literal, quote};
 use crate::session::Session;
@@ -220,11 +219,7 @@ impl DatabaseRestore {
                 end_sessions(session, name).await?;
                 sql = rename(name, &self.replaced()) + &sql;
             }
-            let renamed = run(session, &context, &durable_transaction(&sql)).await;
-            if renamed.is_err() {
-                let _ = run(session, &context, "ROLLBACK").await;
-            }
-            match renamed {
+            match run(session, &context, &sql).await {
                 Err(fault) if fault.is_retryable() && tries < RENAME_TRIES => {
                     tokio::time::sleep(RENAME_PAUSE).await;
                 }
@@ -260,12 +255,7 @@ impl DatabaseRestore {
             quote(&kept)
         );
         end_sessions(session, &replaced).await?;
-        run(
-            session,
-            "cannot preserve the existing database",
-            &durable_transaction(&sql),
-        )
-        .await?;
+        run(session, "cannot preserve the existing database", &sql).await?;
         progress.warning(&format!(
             "objects were created in the empty database that had this name, so it was renamed to \
              {}",

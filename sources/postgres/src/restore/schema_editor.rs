@@ -6,6 +6,7 @@
 //! or when the restore is discarded.
 
 use super::make::make;
+use super::marks::commit_asynchronously;
 use super::owners::{grant, open_schemas};
 use super::plan::TablePlan;
 use super::staging::{StagedTable, TableRestore};
@@ -97,6 +98,8 @@ impl TableRestore {
         let create = facts.create(&scratch, maintenance.info().major(), None);
         run(&maintenance, CONTEXT, &create).await?;
         let session = target.hidden_session(&scratch, None).await?;
+        // Nothing here must last. After a crash, `maintenance` fails and the dump is not used.
+        commit_asynchronously(&session).await?;
         let mut archive = plan.archive.clone();
         if let Some(owners) = open_schemas(&session, &mut archive, options) {
             run(&session, CONTEXT, &grant("public", &owners)).await?;

@@ -3,7 +3,7 @@
 
 use super::indexes::IndexLimits;
 use super::load::LoadTarget;
-use super::marks::Marks;
+use super::marks::{Marks, commit_asynchronously};
 use super::name::RestoreName;
 use super::owners::open_schemas;
 use super::plan::{TablePlan, usable_tablespaces};
@@ -263,6 +263,7 @@ impl TableRestore {
     /// Any server error.
     pub async fn sequences(&self, values: &[SequenceValue]) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
+        commit_asynchronously(&session).await?;
         let tables = self.tables.iter();
         let tables: BTreeMap<(&str, &str), &StagedTable> = tables
             .map(|staged| ((staged.schema.as_str(), staged.name.as_str()), staged))
@@ -298,7 +299,7 @@ impl TableRestore {
             };
             run(&session, "cannot set sequences", &sql).await?;
         }
-        Ok(())
+        self.work_db.marks.flush(&session, "sequences").await
     }
 
     /// Sets a sequence that none of the tables owns, if it was restored with them.
@@ -388,10 +389,7 @@ impl TableRestore {
         let context = "cannot publish the restored tables";
         // Discarding a restore drops the marks first. After that nothing is published, not even in
         // part.
-        let mut sql = format!(
-            "BEGIN; SET LOCAL synchronous_commit = on; {}\n",
-            self.work_db.marks.lock_statement()
-        );
+        let mut sql = format!("BEGIN; {}\n", self.work_db.marks.lock_statement());
         for (schema, stage) in &self.stages {
             let list = ask(session, context, &staged_objects(stage)).await?;
             if !list.is_empty() {

@@ -4,6 +4,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::indexes::IndexLimits;
+use super::marks::commit_asynchronously;
 use super::pool::run_on_sessions;
 use super::progress::RestoreProgress;
 use super::target::Target;
@@ -55,6 +56,7 @@ impl WorkDatabase {
         let largest_first = tables.into_iter().rev();
         run_on_sessions(limits.sessions, largest_first, |groups| async move {
             let session = self.open_as_application().await?;
+            commit_asynchronously(&session).await?;
             for group in groups {
                 let are_done = analyze_together(&session, &group).await;
                 for (table, bytes, path) in group {

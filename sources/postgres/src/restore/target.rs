@@ -8,16 +8,10 @@ use holdfast_env::Env;
 use holdfast_types::Fault;
 
 /// Additional settings for sessions that create objects. They include those that pg_restore sets.
-/// Asynchronous commit is safe: marks are lost together with their work, so a lost second of work
-/// is simply repeated.
-const SETTINGS: &str = "SET check_function_bodies = off; SET synchronous_commit = off; \
+/// Commits are durable, because the next phase may open its session after a server crash, and would
+/// not notice that work was lost.
+const SETTINGS: &str = "SET check_function_bodies = off; SET synchronous_commit = on; \
      SET default_tablespace = ''; RESET max_parallel_workers_per_gather;";
-
-/// Wraps statements in a transaction that survives a server crash, along with all earlier commits.
-/// Use it for the last step of a restore, which is never repeated.
-pub(crate) fn durable_transaction(sql: &str) -> String {
-    format!("BEGIN; SET LOCAL synchronous_commit = on; {sql}; COMMIT")
-}
 
 /// The target server of a restore.
 #[derive(Debug, Clone)]

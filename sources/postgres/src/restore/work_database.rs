@@ -1,7 +1,7 @@
 //! The database in which a restore creates its objects, and how steps run there.
 
 use super::indexes::{IndexLimits, run_in_parallel};
-use super::marks::Marks;
+use super::marks::{Marks, commit_asynchronously};
 use super::progress::RestoreProgress;
 use super::refused::{StepFallback, is_final};
 use super::target::Target;
@@ -141,6 +141,7 @@ impl WorkDatabase {
         let (before, left): (Vec<&Step>, Vec<&Step>) =
             steps.iter().partition(|step| done.contains(&step.mark));
         before.iter().for_each(|step| progress.ended(&step.name, 0));
+        commit_asynchronously(session).await?;
         for group in in_groups(left, |_| 0, |step| shared_lookup(step, 0)) {
             let are_done = self.run_together(session, &group).await?;
             for step in group {
@@ -161,6 +162,7 @@ impl WorkDatabase {
         session: &Session,
         steps: &[Step],
     ) -> Result<(), Fault> {
+        commit_asynchronously(session).await?;
         let mut left: Vec<&Step> = steps.iter().collect();
         loop {
             let before = left.len();
@@ -172,7 +174,7 @@ impl WorkDatabase {
                 }
             }
             if left.len() == before {
-                return Ok(());
+                return self.marks.flush(session, "definitions").await;
             }
         }
     }

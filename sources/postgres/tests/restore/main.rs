@@ -1,6 +1,7 @@
 //! Restores of real databases: every object kind, kills at every step, individual tables, and newer
 //! servers.
 
+mod crashed;
 mod encodings;
 mod globals;
 mod newer;

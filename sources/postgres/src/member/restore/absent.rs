@@ -8,7 +8,7 @@ use super::reporter::RestoreReporter;
 use super::selection::{SelectedDatabase, SelectedRelation, broken};
 use crate::identifier::qualified;
 use crate::layout::{Handling, Layout, Oid, WholeReason};
-use crate::restore::{DatabaseRestore, Marks, RestoreProgress, durable_transaction, exists};
+use crate::restore::{DatabaseRestore, Marks, RestoreProgress, exists};
 use crate::session::Session;
 use crate::text_row::run;
 
@@ -56,12 +56,7 @@ pub(super) async fn look(
         let mend = format!("restore the database again once the {cause} can be created");
         reporter.problem(&what, Some(&mend))?;
         let mark = new.marks().once(&format!("{ABSENT}{}", layout.oid));
-        run(
-            &session,
-            "cannot mark a table as missing",
-            &durable_transaction(&mark),
-        )
-        .await?;
+        run(&session, "cannot mark a table as missing", &mark).await?;
     }
     absent(new.marks(), &session).await
 }

@@ -13,7 +13,7 @@ use super::selection::{SelectedDatabase, SelectedRelation};
 use super::{RestoreReporter, Restorer, absent, skipped_objects};
 use crate::globals::GlobalStatement;
 use crate::layout::Oid;
-use crate::restore::{DatabaseRestore, durable_transaction, is_rejection, usable_tablespaces};
+use crate::restore::{DatabaseRestore, is_rejection, usable_tablespaces};
 use crate::schema::DumpTool;
 use crate::session::Session;
 use crate::text_row::run;
@@ -166,11 +166,7 @@ async fn make_globals(
         .partition(|statement| statement.name.starts_with("tablespace "));
     if !roles.is_empty() {
         let sql: Vec<String> = roles.into_iter().map(|statement| statement.sql).collect();
-        let sql = durable_transaction(&sql.join(";\n"));
-        if let Err(fault) = run(session, context, &sql).await {
-            let _ = run(session, context, "ROLLBACK").await;
-            return Err(fault);
-        }
+        run(session, context, &sql.join(";\n")).await?;
     }
     let mut failed = BTreeMap::new();
     for statement in spaces {

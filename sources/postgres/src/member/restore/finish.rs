@@ -23,6 +23,7 @@ use crate::restore::{DatabaseRestore, RestoreProgress, TableRestore, TargetFacts
 use crate::schema::Kind;
 use crate::sequences::{self, SequenceMode, SequenceValue};
 use crate::session::{Purpose, Session};
+use crate::text_row::run;
 
 /// The mark that the target's contents were verified. The objects that follow the rows are only
 /// created after it.
@@ -195,7 +196,7 @@ impl Restorer {
             views.retain(|view| made.contains(&(Some(view.schema.as_str()), &view.name)));
         }
         new.fill(&steps, &views, INDEX_LIMITS, &reporter).await?;
-        drop(session);
+        check_no_crash(session).await?;
         new.finish(&steps, &reporter).await?;
         Ok(sum)
     }
@@ -227,9 +228,9 @@ impl Restorer {
                 .sequences(&sequence_values(database, layer_reader).await?)
                 .await?;
         }
-        drop(session);
         let reporter = RestoreReporter::of(restore, &database.name);
         tables.finish(INDEX_LIMITS, &reporter).await?;
+        check_no_crash(session).await?;
         Ok(sum)
     }
 
@@ -365,6 +366,12 @@ impl Restorer {
         }
         Ok(total)
     }
+}
+
+/// Closes the session, and fails if it was lost. The server may then have crashed and emptied the
+/// unlogged tables, which the next attempt loads again.
+async fn check_no_crash(session: Session) -> Result<(), Fault> {
+    run(&session, "cannot finish the restore", "SELECT").await
 }
 
 /// Keeps the values whose sequences exist. Those of a missing extension or table may not.

@@ -38,9 +38,7 @@ pub(super) async fn postpone(
     tables: &BTreeSet<Oid>,
 ) -> Result<(), Fault> {
     let marks = (tables.iter()).map(|table| marks.once(&format!("{POSTPONED}{table}")));
-    // The parts are then reported as done, so the marks must survive a server crash.
-    let sql = marks.collect::<String>()
-        + "SELECT pg_catalog.set_config('synchronous_commit', 'on', true)";
+    let sql: String = marks.collect();
     run(session, "cannot postpone the rows of a table", &sql).await
 }
 
