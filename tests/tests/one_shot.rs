@@ -400,6 +400,8 @@ fn authorities_of_the_system_and_the_manuals_certificates_are_enough() {
 #[test]
 fn a_pooler_of_sessions_is_a_way_to_the_server() {
     let (server, bank) = server_with_bank(1);
+    // pg_dump gets a connection option for this type, which the pooler rejects.
+    server.psql(&bank, "CREATE DOMAIN fee AS money");
     let pooler = SessionPooler::start(&server);
     let (place, dsn) = (TestDirectory::new(), pooler.dsn(&bank));
     let (into, state) = (place.collection(), place.path("state"));

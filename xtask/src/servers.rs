@@ -8,13 +8,14 @@ use std::fs;
 use std::path::Path;
 
 /// The required software: name, the path of one of its files, and Debian package.
-const NEEDED: [(&str, &str, &str); 14] = [
+const NEEDED: [(&str, &str, &str); 15] = [
     // The server of most PostgreSQL tests, with `psql` and `pgbench`.
     (
         "PostgreSQL 15",
         "/usr/lib/postgresql/15/bin/postgres",
         "postgresql-15",
     ),
+    ("locale sources", "/usr/share/i18n/locales", "locales"),
     ("PgBouncer", "/usr/sbin/pgbouncer", "pgbouncer"),
     // The browser of the console's tests.
     ("Chromium", "/usr/bin/chromium", "chromium"),

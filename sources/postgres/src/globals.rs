@@ -3,9 +3,11 @@
 
 mod capture;
 mod database;
+mod result_settings;
 mod statements;
 
 pub use database::{DatabaseFacts, Extension, Grant, LocaleFacts, Setting};
+pub use result_settings::{OwnerSettings, ResultSettings};
 pub(crate) use statements::{grants, of_roles};
 
 use serde::{Deserialize, Serialize};

@@ -6,6 +6,7 @@
 
 #![warn(missing_debug_implementations)]
 
+mod backslashes;
 pub mod catalog;
 pub mod changes;
 pub mod copy;

@@ -64,6 +64,8 @@ pub struct Session {
     /// The number of statements not known to have ended.
     running: Arc<AtomicUsize>,
     info: ServerInfo,
+    /// Whether `standard_conforming_strings` may be off. [`crate::text_row`] then escapes literals.
+    pub(crate) escapes_literals: bool,
 }
 
 impl Session {
@@ -123,6 +125,7 @@ impl Session {
             block_queue,
             running: Arc::default(),
             info: ServerInfo::default(),
+            escapes_literals: false,
         };
         session.info = answer::ask(&session)
             .await

@@ -1,9 +1,11 @@
 //! Catalog query results as text. This needs one round trip and no prepared statement, and works
 //! alike in every version.
 
+use crate::backslashes;
 use crate::layout::Oid;
 use crate::session::{STATEMENT_DEADLINE, Session};
 use holdfast_types::{ErrorCode, Fault};
+use std::borrow::Cow;
 use std::str::FromStr;
 use std::time::Duration;
 use tokio_postgres::SimpleQueryMessage;
@@ -87,8 +89,9 @@ pub(crate) async fn ask_within(
     context: &str,
     sql: &str,
 ) -> Result<Vec<TextRow>, Fault> {
+    let sql = as_sent(session, sql);
     let messages = session
-        .within(deadline, session.client().simple_query(sql))
+        .within(deadline, session.client().simple_query(&sql))
         .await
         .map_err(|fault| fault.context(context))?;
     let mut rows = Vec::new();
@@ -110,9 +113,16 @@ pub(crate) async fn ask_within(
 /// Any server error, prefixed with `context`.
 pub(crate) async fn run(session: &Session, context: &str, sql: &str) -> Result<(), Fault> {
     session
-        .execute_within(LONG_DEADLINE, sql)
+        .execute_within(LONG_DEADLINE, &as_sent(session, sql))
         .await
         .map_err(|fault| fault.context(context))
+}
+
+fn as_sent<'a>(session: &Session, sql: &'a str) -> Cow<'a, str> {
+    match session.escapes_literals {
+        true => Cow::Owned(backslashes::to_escaped(sql)),
+        false => Cow::Borrowed(sql),
+    }
 }
 
 /// Parses a JSON array of strings, as PostgreSQL writes it.

@@ -1,7 +1,7 @@
 //! Reads globals and databases from the catalogs.
 
 use super::database::{DatabaseFacts, Extension, Grant, LocaleFacts, Setting};
-use super::{Globals, Membership, Role, Tablespace};
+use super::{Globals, Membership, ResultSettings, Role, Tablespace};
 use crate::schema::text;
 use crate::session::Session;
 use crate::text_row::{TextRow, ask};
@@ -227,6 +227,7 @@ impl DatabaseFacts {
             }),
             grants: parse_rights(row, 14)?,
             settings: database_settings(session).await?,
+            result_settings: Some(ResultSettings::capture(session).await?),
             search_path: row.text(15),
             has_public: row.flag(16),
             has_public_comment: row.flag(17),

@@ -1,5 +1,6 @@
 //! The properties of a database, excluding its contents.
 
+use super::result_settings::ResultSettings;
 use serde::{Deserialize, Serialize};
 
 /// A configuration setting.
@@ -79,6 +80,9 @@ pub struct DatabaseFacts {
     pub grants: Option<Vec<Grant>>,
     /// The database's settings, for all roles (`None`) or for one role.
     pub settings: Vec<(Option<String>, Setting)>,
+    /// The settings that affect results. `None` in layers from releases that did not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result_settings: Option<ResultSettings>,
     /// A session's search path in the database. Functions in constraints may depend on it.
     pub search_path: String,
     /// Whether the database still has the default schema `public`.
@@ -94,10 +98,11 @@ pub struct DatabaseFacts {
 }
 
 impl DatabaseFacts {
-    /// Returns the settings that apply to all roles.
-    #[must_use]
-    pub fn common_settings(&self) -> Vec<Setting> {
-        let common = self.settings.iter().filter(|(role, _)| role.is_none());
-        common.map(|(_, setting)| setting.clone()).collect()
+    /// Returns the settings that affect results, as far as the backup has them.
+    pub(crate) fn result_settings(&self) -> ResultSettings {
+        self.result_settings.clone().unwrap_or_else(|| {
+            let common = self.settings.iter().filter(|(role, _)| role.is_none());
+            ResultSettings::of_database(common.map(|(_, setting)| setting))
+        })
     }
 }

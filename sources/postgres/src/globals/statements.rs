@@ -394,6 +394,7 @@ mod tests {
                 grant(Some("here"), "CONNECT"),
             ]),
             settings: Vec::new(),
+            result_settings: None,
             search_path: String::new(),
             has_public: true,
             has_public_comment: true,

@@ -197,7 +197,9 @@ impl WorkDatabase {
             return Ok(());
         }
         drop(session);
-        let session = self.open_to_compute().await?;
+        let session = self.open_as_application().await?;
+        let validator = self.open_to_compute(&self.settings.for_tables()).await?;
+        commit_asynchronously(&validator).await?;
         commit_asynchronously(&session).await?;
         let done = self.marks.with_prefix(&session, "back/").await?;
         let lookups = self.marks.notes(&session, LOOKUP).await?;
@@ -229,11 +231,11 @@ impl WorkDatabase {
             };
             if !done.contains(&step.mark) {
                 progress.started(&step.name);
-                let refusal = match mark.ends_with("/validate") {
-                    true => StepFallback::NotValid,
-                    false => StepFallback::Missing,
+                let (session, refusal) = match mark.ends_with("/validate") {
+                    true => (&validator, StepFallback::NotValid),
+                    false => (&session, StepFallback::Missing),
                 };
-                self.make(&session, &step, refusal, progress).await?;
+                self.make(session, &step, refusal, progress).await?;
             }
             progress.ended(&step.name, 0);
         }

@@ -53,7 +53,7 @@ impl DatabaseRestore {
                 name: Some(name.clone()),
                 stages: BTreeMap::new(),
                 search_path: Some(application_path(&facts)),
-                settings: facts.common_settings(),
+                settings: facts.result_settings(),
                 test_mark: hidden.test_mark(),
                 spare_sessions: Arc::default(),
             },

@@ -96,7 +96,8 @@ impl WorkDatabase {
         if views.is_empty() {
             return Ok(());
         }
-        let session = self.open_to_compute().await?;
+        let mut settings = self.settings.for_tables();
+        let mut session = self.open_to_compute(&settings).await?;
         let mut waiting = in_order(&session, views).await?;
         progress.phase("materialized views", waiting.len(), 0);
         loop {
@@ -105,6 +106,13 @@ impl WorkDatabase {
             for view in waiting {
                 let name = qualified(&view.schema, &view.name);
                 progress.started(&name);
+                let own = self
+                    .settings
+                    .for_view(&(view.schema.clone(), view.name.clone()));
+                if own != settings {
+                    session = self.open_to_compute(&own).await?;
+                    settings = own;
+                }
                 match self.refresh(&session, plan, &view).await {
                     Ok(()) => progress.ended(&name, 0),
                     Err(fault) if !is_final(&session, &fault).await => return Err(fault),
@@ -126,7 +134,7 @@ impl WorkDatabase {
             }
             waiting = failed.into_iter().map(|(view, _)| view).collect();
         }
-        self.marks.flush(&session, "materialized views").await
+        Ok(())
     }
 
     async fn refresh(

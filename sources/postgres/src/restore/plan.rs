@@ -6,6 +6,7 @@ mod globals;
 mod missing_roles;
 mod objects;
 mod rights;
+mod settings;
 mod tables;
 mod target;
 mod trial;

@@ -110,7 +110,7 @@ impl TableRestore {
                     .map(|(schema, stage)| (stage.clone(), schema.clone()))
                     .collect(),
                 search_path: Some(application_path(&facts)),
-                settings: facts.common_settings(),
+                settings: facts.result_settings(),
                 test_mark: None,
                 spare_sessions: Arc::default(),
             },

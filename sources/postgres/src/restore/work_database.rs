@@ -6,7 +6,8 @@ use super::progress::RestoreProgress;
 use super::refused::{StepFallback, is_final};
 use super::target::Target;
 use super::together::{in_groups, shared_lookup};
-use crate::globals::Setting;
+use crate::backslashes::STANDARD_STRINGS;
+use crate::globals::{ResultSettings, Setting};
 use crate::identifier::literal;
 use crate::schema::{OrderedStep, Step};
 use crate::session::{Purpose, Session};
@@ -31,8 +32,8 @@ pub(super) struct WorkDatabase {
     pub(super) stages: BTreeMap<String, String>,
     /// The application's search path, for functions that depend on it.
     pub(super) search_path: Option<String>,
-    /// The database's settings that apply to all roles.
-    pub(super) settings: Vec<Setting>,
+    /// The source's settings that affect results.
+    pub(super) settings: ResultSettings,
     /// The mark, if this is a scratch database of a restore test.
     pub(super) test_mark: Option<ScratchMark>,
     /// The sessions that earlier phases left for later ones.
@@ -54,10 +55,12 @@ impl WorkDatabase {
         self.open_under(None).await
     }
 
-    /// Opens a session for statements that run application functions. It has the database's time
+    /// Opens a session for statements that run application functions. It has the source's time
     /// zone and similar settings, on which generated columns and indexes may depend.
     pub(super) async fn open_as_application(&self) -> Result<Session, Fault> {
-        self.open_with_settings(affects_only_results).await
+        let is_applied = |name: &str| !ResultSettings::affects_input(name);
+        self.open_with_settings(&self.settings.for_tables(), is_applied)
+            .await
     }
 
     async fn open_under(&self, search_path: Option<&str>) -> Result<Session, Fault> {
@@ -98,25 +101,37 @@ impl WorkDatabase {
         (self.spare_sessions.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens a session for computing derived data, such as materialised views. It applies all
-    /// database settings that affect query results.
-    pub(super) async fn open_to_compute(&self) -> Result<Session, Fault> {
-        self.open_with_settings(affects_results).await
+    /// Opens a session for computing derived data, such as materialised views. It must not parse a
+    /// backup's text, because it has all of `settings`.
+    pub(super) async fn open_to_compute(&self, settings: &[&Setting]) -> Result<Session, Fault> {
+        self.open_with_settings(settings, |_| true).await
     }
 
-    /// Opens a session with the database's settings whose lower-case names pass the filter.
-    async fn open_with_settings(&self, is_applied: fn(&str) -> bool) -> Result<Session, Fault> {
-        let session = self.open_under(self.search_path.as_deref()).await?;
-        let settings = self.settings.iter();
-        let settings = settings.filter(|it| is_applied(&it.name.to_lowercase()));
-        for Setting { name, value } in settings {
-            let sql = format!(
-                "SELECT pg_catalog.set_config({}, {}, false)",
-                literal(name),
-                literal(value)
-            );
-            // A missing setting is reported when it is applied to the database.
-            match run(&session, "cannot set up a session", &sql).await {
+    /// Opens a session with the settings whose names pass the filter. Where the backup has no value
+    /// or the server rejects it, the target's default applies, as with pg_restore.
+    async fn open_with_settings(
+        &self,
+        settings: &[&Setting],
+        is_applied: fn(&str) -> bool,
+    ) -> Result<Session, Fault> {
+        let context = "cannot set up a session";
+        let mut session = self.open_under(self.search_path.as_deref()).await?;
+        let strings = settings.iter().rfind(|it| it.name == STANDARD_STRINGS);
+        session.escapes_literals = strings.is_none_or(|it| it.value != "on");
+        let names = ResultSettings::built_in().filter(|name| is_applied(name));
+        let mut statements: Vec<String> = names.map(|name| format!("RESET {name};")).collect();
+        for setting in settings.iter().filter(|it| is_applied(&it.name)) {
+            let (name, value) = (literal(&setting.name), literal(&setting.value));
+            statements.push(format!(
+                "SELECT pg_catalog.set_config({name}, {value}, false);"
+            ));
+        }
+        if run(&session, context, &statements.concat()).await.is_ok() {
+            return Ok(session);
+        }
+        for statement in &statements {
+            // The plan reports the values that the server lacks.
+            match run(&session, context, statement).await {
                 Err(fault) if fault.is_retryable() => return Err(fault),
                 _ => {}
             }
@@ -238,34 +253,6 @@ impl WorkDatabase {
         self.pass_on(session);
         Ok(())
     }
-}
-
-/// Returns whether a setting can affect query results, but not how a backup's text is parsed.
-/// Settings of applications and extensions have a dot in their names.
-fn affects_only_results(name: &str) -> bool {
-    const NAMES: [&str; 8] = [
-        "bytea_output",
-        "datestyle",
-        "default_text_search_config",
-        "extra_float_digits",
-        "lc_numeric",
-        "lc_time",
-        "timezone",
-        "xmlbinary",
-    ];
-    name.contains('.') || NAMES.contains(&name)
-}
-
-/// Returns whether a setting can affect query results.
-fn affects_results(name: &str) -> bool {
-    const OF_INPUT: [&str; 5] = [
-        "array_nulls",
-        "intervalstyle",
-        "lc_monetary",
-        "transform_null_equals",
-        "xmloption",
-    ];
-    affects_only_results(name) || OF_INPUT.contains(&name)
 }
 
 /// Returns the sizes and kinds of tables, keyed by quoted, qualified name.

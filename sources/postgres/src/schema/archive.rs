@@ -6,6 +6,7 @@
 
 use super::entry::{Entry, EntryId, Section};
 use super::text;
+use crate::backslashes;
 use crate::layout::Oid;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
@@ -162,6 +163,12 @@ impl<'a> ArchiveReader<'a> {
         let mut entries = Vec::new();
         for _ in 0..count {
             entries.push(self.entry()?);
+        }
+        let is_off = |it: &Entry| it.label == "STDSTRINGS" && it.definition.contains("'off'");
+        if entries.iter().any(is_off) {
+            for entry in &mut entries {
+                entry.definition = backslashes::to_standard(&entry.definition);
+            }
         }
         Ok(Archive {
             database,

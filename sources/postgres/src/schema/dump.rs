@@ -33,6 +33,28 @@ pub struct DumpOptions {
 /// # Errors
 /// Any pg_dump error, such as an unreadable table, a lock timeout or an expired snapshot.
 pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<Vec<u8>, Fault> {
+    const MONEY: &[u8] = b"\"money\"";
+    let archive = dump_once(tool, dsn, options).await?;
+    if !archive.windows(MONEY.len()).any(|it| it == MONEY) {
+        return Ok(archive);
+    }
+    // pg_dump writes amounts of money in the server's locale, but a restore reads them in C. Only a
+    // connection option changes that, and poolers may reject it.
+    let mut pinned = dsn.clone();
+    let own = pinned.options.get_or_insert_default();
+    own.push_str(" -c lc_monetary=C");
+    match dump_once(tool, &pinned, options).await {
+        Err(fault) if rejects_options(&fault) => Ok(archive),
+        other => other,
+    }
+}
+
+fn rejects_options(fault: &Fault) -> bool {
+    let has = |words| fault.message.contains(words);
+    has("connection to server") && (has("option") || has("parameter"))
+}
+
+async fn dump_once(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<Vec<u8>, Fault> {
     let mut program = Program::new(&tool.path)
         .arg("--schema-only")
         .arg("--format=custom")

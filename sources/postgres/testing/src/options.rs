@@ -16,6 +16,8 @@ pub struct Options {
     pub initdb: Vec<String>,
     /// Files to write to the data directory before the start, such as certificates, by name.
     pub files: Vec<(String, Vec<u8>)>,
+    /// Locales to compile for this server alone, such as `de_DE`.
+    pub locales: Vec<String>,
 }
 
 impl Default for Options {
@@ -34,6 +36,7 @@ impl Options {
             hba: None,
             initdb: Vec::new(),
             files: Vec::new(),
+            locales: Vec::new(),
         }
     }
 
@@ -62,6 +65,13 @@ impl Options {
     #[must_use]
     pub fn file(mut self, name: &str, content: impl Into<Vec<u8>>) -> Self {
         self.files.push((name.to_owned(), content.into()));
+        self
+    }
+
+    /// Adds a locale, in UTF-8.
+    #[must_use]
+    pub fn locale(mut self, name: &str) -> Self {
+        self.locales.push(name.to_owned());
         self
     }
 

@@ -194,6 +194,15 @@ impl Server {
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("chmod");
             self.user.own(&path);
         }
+        for locale in &self.options.locales {
+            let mut command = self.user.command(Path::new("localedef"));
+            command.args(["-f", "UTF-8", "-i", locale]);
+            let status = command.arg(self.directory.join(locale)).status();
+            assert!(
+                status.expect("localedef starts").success(),
+                "no locale {locale}"
+            );
+        }
         self.configure();
     }
 
@@ -228,6 +237,9 @@ impl Server {
             .expect("a log file");
         let mut command = self.user.command(&self.binaries.join("postgres"));
         command.arg("-D").arg(self.data());
+        if !self.options.locales.is_empty() {
+            command.env("LOCPATH", &self.directory);
+        }
         command
             .stdout(log.try_clone().expect("a handle"))
             .stderr(log);

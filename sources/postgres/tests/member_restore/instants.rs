@@ -298,11 +298,11 @@ impl World {
         for (number, (moments, untold)) in windows.iter().enumerate() {
             let layers = Store(store.0[..number + 2].to_vec());
             for moment in moments {
-                match self.restore_all(&layers, moment, untold).await {
+                match Box::pin(self.restore_all(&layers, moment, untold)).await {
                     true => restored += 1,
                     false => refused += 1,
                 }
-                self.restore_tables(&layers, moment, untold).await;
+                Box::pin(self.restore_tables(&layers, moment, untold)).await;
             }
         }
         (restored, refused)

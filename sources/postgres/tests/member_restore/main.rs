@@ -19,6 +19,7 @@ mod options;
 mod plan;
 mod rejected;
 mod scratch;
+mod settings;
 mod store;
 mod tables;
 mod together;

@@ -41,6 +41,7 @@ impl RestoredDatabase<'_> {
     ) -> Result<Vec<Finding>, Fault> {
         let mut findings = self.of_database(place);
         findings.extend(self.of_objects(server, &self.archive.vital()).await?);
+        findings.extend(self.of_settings(server).await?);
         // A restore test does not apply the database's properties.
         if !self.options.is_test {
             findings.extend(try_properties(server, self).await?);

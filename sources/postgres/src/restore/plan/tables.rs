@@ -152,6 +152,8 @@ impl TableRestore {
         let vital: BTreeSet<EntryId> = own.entries.iter().map(|entry| entry.id).collect();
         let objects = database.of_objects(&self.work_db.target, &vital);
         plan.findings.extend(objects.await?);
+        let settings = database.of_settings(&self.work_db.target);
+        plan.findings.extend(settings.await?);
         overrule(&mut plan.findings, found);
         Ok(plan)
     }

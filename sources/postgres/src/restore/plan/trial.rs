@@ -21,7 +21,10 @@ const CONTEXT: &str = "cannot test which objects the server accepts";
 pub(super) type TrialErrors = BTreeMap<EntryId, Option<String>>;
 
 /// Tries each statement separately, and returns the server's error for each.
-async fn refusals(server: &Target, statements: &[&str]) -> Result<Vec<Option<Fault>>, Fault> {
+pub(super) async fn refusals(
+    server: &Target,
+    statements: &[&str],
+) -> Result<Vec<Option<Fault>>, Fault> {
     let mut refusals = Vec::with_capacity(statements.len());
     let mut open: Option<Session> = None;
     for statement in statements {
