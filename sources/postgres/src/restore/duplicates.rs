@@ -58,7 +58,7 @@ pub(super) async fn count_shared_keys(
         false => conditions.join(" AND "),
     };
     let sql = format!(
-        "SELECT count(*) FROM (SELECT FROM ONLY {} WHERE {conditions} GROUP BY {keys} HAVING count(*) > 1) AS shared",
+        "SELECT pg_catalog.count(*) FROM (SELECT FROM ONLY {} WHERE {conditions} GROUP BY {keys} HAVING pg_catalog.count(*) > 1) AS shared",
         index.table
     );
     let rows = ask_within(LONG_DEADLINE, session, context, &sql).await?;

@@ -64,7 +64,10 @@ impl Marks {
     /// # Errors
     /// The query fails.
     pub async fn exist(&self, session: &Session) -> Result<bool, Fault> {
-        let sql = format!("SELECT to_regclass({}) IS NOT NULL", literal(&self.table()));
+        let sql = format!(
+            "SELECT pg_catalog.to_regclass({}) IS NOT NULL",
+            literal(&self.table())
+        );
         let rows = ask(session, "cannot read the restore's progress records", &sql).await?;
         Ok(rows.first().is_some_and(|row| row.flag(0)))
     }
@@ -92,7 +95,7 @@ impl Marks {
         prefix: &str,
     ) -> Result<BTreeSet<String>, Fault> {
         let sql = format!(
-            "SELECT m.mark FROM (SELECT mark FROM {} UNION ALL SELECT mark FROM {}) AS m WHERE starts_with(m.mark, {})",
+            "SELECT m.mark FROM (SELECT mark FROM {} UNION ALL SELECT mark FROM {}) AS m WHERE pg_catalog.starts_with(m.mark, {})",
             self.table(),
             self.fleeting_table(),
             literal(prefix)
@@ -108,7 +111,7 @@ impl Marks {
         prefix: &str,
     ) -> Result<Vec<(String, String)>, Fault> {
         let sql = format!(
-            "SELECT mark, note FROM {} WHERE starts_with(mark, {}) ORDER BY mark COLLATE \"C\"",
+            "SELECT mark, note FROM {} WHERE pg_catalog.starts_with(mark, {}) ORDER BY mark COLLATE \"C\"",
             self.table(),
             literal(prefix)
         );
