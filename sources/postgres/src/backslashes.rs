@@ -17,7 +17,7 @@ pub(crate) fn to_escaped(sql: &str) -> String {
     })
 }
 
-/// Replaces each literal, with its quotes, unless it has a prefix or is in dollar quotes.
+/// Replaces each literal, with its quotes, unless it has the prefix `E` or is in dollar quotes.
 fn map_plain_literals(sql: &str, replace: impl Fn(&str) -> String) -> String {
     let mut mapped = String::with_capacity(sql.len());
     let mut rest = sql;

@@ -87,9 +87,10 @@ impl WorkDatabase {
             return Ok(());
         }
         let keys = format!("UNION ALL {CONFIGURATION_KEYS}");
+        commit_asynchronously(session).await?;
         self.take_away(session, (MAY_REFUSE, &keys), running_paths)
             .await?;
-        Ok(())
+        self.marks.flush(session, "checks taken away").await
     }
 
     /// Removes all remaining checks, because one rejected a row of `load`. Returns whether that load
@@ -137,7 +138,6 @@ impl WorkDatabase {
                 format!("{CHECKS} {condition} AND {PLACE} IN ({})", names.join(", "))
             }
         };
-        commit_asynchronously(session).await?;
         // Once a parent's check is removed, a child's own check is no longer inherited, and the
         // next round finds it.
         loop {
@@ -178,7 +178,6 @@ impl WorkDatabase {
                 number += 1;
             }
         }
-        self.marks.flush(session, "checks taken away").await?;
         Ok(number > first)
     }
 
