@@ -429,6 +429,25 @@ fn a_pooler_of_sessions_is_a_way_to_the_server() {
     assert_eq!(content(&server, "copy"), content(&server, &bank));
 }
 
+#[test]
+fn money_constants_behind_a_pooler_are_noted_with_their_remedy() {
+    const REMEDY: &str = "ALTER ROLE \"postgres\" SET lc_monetary = 'C';";
+    let options = Options::default().locale("es_AR");
+    let server = Server::start_alike(options.set("lc_monetary", "es_AR"));
+    server.psql("postgres", "CREATE DOMAIN fee AS money DEFAULT '1,50'");
+    let is_noted = |dsn: &str| {
+        let place = TestDirectory::new();
+        let (into, state) = (place.collection(), place.path("state"));
+        let output = run(&backup_line(dsn, &into, &state, &[]));
+        ok(&output);
+        output.stderr.contains(REMEDY)
+    };
+    assert!(!is_noted(&server.dsn("postgres")));
+    assert!(is_noted(&SessionPooler::start(&server).dsn("postgres")));
+    server.psql("postgres", REMEDY);
+    assert!(!is_noted(&SessionPooler::start(&server).dsn("postgres")));
+}
+
 /// Backups and restores skip and report objects that they cannot read or create, and omit excluded
 /// ones.
 #[test]

@@ -7,6 +7,7 @@ mod dump;
 mod dump_exclusions;
 mod entry;
 mod lookup;
+pub(crate) mod money;
 mod needs;
 mod plan;
 mod process;

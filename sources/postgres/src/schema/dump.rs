@@ -1,6 +1,7 @@
 //! Dumps the schema of a database with pg_dump.
 
 use super::dump_exclusions::DumpExclusions;
+use super::money;
 use super::process::Program;
 use super::tools::DumpTool;
 use crate::dsn::{Binding, Dsn, Host, TlsMode};
@@ -33,17 +34,11 @@ pub struct DumpOptions {
 /// # Errors
 /// Any pg_dump error, such as an unreadable table, a lock timeout or an expired snapshot.
 pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<Vec<u8>, Fault> {
-    const MONEY: &[u8] = b"\"money\"";
     let archive = dump_once(tool, dsn, options).await?;
-    if !archive.windows(MONEY.len()).any(|it| it == MONEY) {
+    if !money::is_in(&archive) {
         return Ok(archive);
     }
-    // pg_dump writes amounts of money in the server's locale, but a restore reads them in C. Only a
-    // connection option changes that, and poolers may reject it.
-    let mut pinned = dsn.clone();
-    let own = pinned.options.get_or_insert_default();
-    own.push_str(" -c lc_monetary=C");
-    match dump_once(tool, &pinned, options).await {
+    match dump_once(tool, &money::in_c_locale(dsn), options).await {
         Err(fault) if rejects_options(&fault) => Ok(archive),
         other => other,
     }

@@ -12,13 +12,14 @@ use crate::catalog;
 use crate::exact::{HeldSnapshot, import, moved_since};
 use crate::expressions::{self, Expression};
 use crate::globals::{DatabaseFacts, Globals};
+use crate::identifier::quote;
 use crate::layout::{Layout, Oid};
 use crate::member::definition_marks::{self, DefinitionState};
 use crate::member::left_out::Gaps;
 use crate::member::noted;
 use crate::member::stamps::{self, DatabaseStamps};
 use crate::restore::MaterializedView;
-use crate::schema::{DumpOptions, dump};
+use crate::schema::{DumpOptions, dump, money};
 use crate::sequences::{self, SequenceFacts, SequenceValue};
 use crate::session::{LOCK_TIMEOUT, Purpose, Session};
 
@@ -191,7 +192,10 @@ pub(super) async fn schema(
     let mut is_last = false;
     loop {
         let fault = match dump(&tool, &settling.dsn, &options).await {
-            Ok(archive) => return Ok(archive.into()),
+            Ok(archive) => {
+                note_unreadable_money(settling, &archive).await?;
+                return Ok(archive.into());
+            }
             Err(fault) => fault,
         };
         if fault.code != ErrorCode::FailedPrecondition {
@@ -204,6 +208,21 @@ pub(super) async fn schema(
         // Retry once. A transient error does not repeat, whatever the language of its message.
         is_last = true;
     }
+}
+
+/// Notes that a restore may misread the archive's `money` constants, if so.
+async fn note_unreadable_money(settling: &SettleContext<'_>, archive: &[u8]) -> Result<(), Fault> {
+    let (env, session) = (&settling.member.env, &settling.session);
+    if let Some(locale) = money::unreadable_locale(env, &settling.dsn, session, archive).await? {
+        settling.backup.notes.add(format!(
+            "database {}: a restore may misread money constants in definitions, because the pooler leaves pg_dump in the locale {}; \
+             to fix it, connect directly or run: ALTER ROLE {} SET lc_monetary = 'C';",
+            settling.plan.name.escape_debug(),
+            locale.escape_debug(),
+            quote(&session.info().user)
+        ));
+    }
+    Ok(())
 }
 
 /// Whether an error concerns an object that exists only in the snapshot's catalogs. Either it was
