@@ -37,10 +37,10 @@ const REASON_WITHIN: Duration = Duration::from_secs(1);
 const HOLD_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay before the user is notified of a long wait.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
-/// The interval between polls of a condition.
-const CONDITION_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The interval between polls while the cluster starts, which takes a few milliseconds.
-const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The interval between polls of a condition that usually holds within a few milliseconds.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The interval between polls of a condition that takes long.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A cluster inside this process, for one command.
 #[derive(Debug)]
@@ -353,10 +353,11 @@ impl LocalCluster {
                 );
                 is_notified = true;
             }
+            let pause = (waited / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
             tokio::select! {
                 biased;
                 () = &mut interrupted => is_given_up = true,
-                () = tokio::time::sleep(CONDITION_POLL_INTERVAL) => {}
+                () = tokio::time::sleep(pause) => {}
             }
         }
     }
@@ -397,7 +398,7 @@ async fn until(
                 "the cluster inside this process did not come up",
             ));
         }
-        tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
+        tokio::time::sleep(MIN_POLL_INTERVAL).await;
     }
     Ok(())
 }

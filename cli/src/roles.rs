@@ -73,7 +73,7 @@ pub(crate) struct CoordinatorRole {
     pub(crate) audit_sink: Option<AuditSink>,
     /// Whether this is a single-node cluster, which initialises itself.
     pub(crate) alone: bool,
-    /// Whether no other node will ever join the cluster, so that there is no leader to wait for.
+    /// Whether no other process will ever connect, so that there is no leader to wait for.
     pub(crate) for_good: bool,
 }
 
@@ -244,6 +244,7 @@ pub(crate) async fn start_coordinator(
     if !role.for_good {
         config.plaintext = role.security.plaintext();
     }
+    config.reflection = !role.for_good;
     config.secure = role.security.secure;
     config.audit_sink = role.audit_sink;
     config.notification_transport = Some(Arc::new(NetworkTransport::new(env.clone())));

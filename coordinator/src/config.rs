@@ -96,6 +96,8 @@ pub struct CoordinatorConfig {
     pub audit_sink: Option<AuditSink>,
     /// Delivers notifications. Without it, every delivery fails.
     pub notification_transport: Option<Arc<dyn Transport>>,
+    /// Whether to serve gRPC reflection, which takes a few milliseconds to start.
+    pub reflection: bool,
     /// The limits on requests.
     pub limits: ControlLimits,
     /// How much longer than the lease duration a worker must be silent before it expires. This
@@ -132,6 +134,7 @@ impl CoordinatorConfig {
             secure: false,
             audit_sink: None,
             notification_transport: None,
+            reflection: true,
             limits: ControlLimits::default(),
             lease_margin: Duration::from_secs(1),
             io_timeout: Duration::from_secs(45),

@@ -138,16 +138,18 @@ fn serve(
             limit_unread(),
         ))
         .add_service(health.max_decoding_message_size(MAX_QUERY));
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1();
-    match reflection {
-        Ok(reflection) => {
-            router = router.add_service(reflection.max_decoding_message_size(MAX_QUERY));
+    if core.config.reflection {
+        let reflection = tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .build_v1();
+        match reflection {
+            Ok(reflection) => {
+                router = router.add_service(reflection.max_decoding_message_size(MAX_QUERY));
+            }
+            // The descriptors are built in, so this is a defect. It should not stop the cluster.
+            Err(error) => tracing::error!(%error, "cannot start gRPC reflection"),
         }
-        // The descriptors are built in, so this is a defect. It should not stop the cluster.
-        Err(error) => tracing::error!(%error, "cannot start gRPC reflection"),
     }
     let closing = core.closing.clone();
     let node = core.config.raft.node;

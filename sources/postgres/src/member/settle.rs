@@ -139,6 +139,10 @@ async fn settle_database(
         let fault = match Box::pin(settling.attempt(layer_writer)).await {
             Ok(settled) => {
                 backup.steps.clear();
+                // The hold is released next, over a session in this database.
+                if plan.is_exact && plan.name == member.dsn.database {
+                    member.idle.give_back(settling.session);
+                }
                 return Ok(settled);
             }
             Err(fault) => fault,
