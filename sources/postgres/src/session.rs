@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures::future::Either;
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault};
 use tokio_postgres::types::ToSql;
@@ -170,7 +171,9 @@ impl Session {
         self.canceller.clone()
     }
 
-    /// Runs a query within [`STATEMENT_DEADLINE`].
+    /// Runs a query within [`STATEMENT_DEADLINE`]. Without parameters, it takes one round trip
+    /// instead of two. Its columns must have built-in types, because the lookup of another type
+    /// would wait behind the unread rows.
     ///
     /// # Errors
     /// Any server error, or `DeadlineExceeded`.
@@ -179,11 +182,14 @@ impl Session {
         sql: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
-        self.within(STATEMENT_DEADLINE, self.client.query(sql, parameters))
-            .await
+        let query = match parameters {
+            [] => Either::Left(self.client.query_typed(sql, &[])),
+            _ => Either::Right(self.client.query(sql, parameters)),
+        };
+        self.within(STATEMENT_DEADLINE, query).await
     }
 
-    /// Runs a query that returns exactly one row.
+    /// Like [`Session::query`], for a query that returns exactly one row.
     ///
     /// # Errors
     /// Any server error, `DeadlineExceeded`, or `Internal` if there is not exactly one row.
@@ -192,8 +198,11 @@ impl Session {
         sql: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Row, Fault> {
-        self.within(STATEMENT_DEADLINE, self.client.query_one(sql, parameters))
-            .await
+        let query = match parameters {
+            [] => Either::Left(self.client.query_typed_one(sql, &[])),
+            _ => Either::Right(self.client.query_one(sql, parameters)),
+        };
+        self.within(STATEMENT_DEADLINE, query).await
     }
 
     /// Runs statements without parameters, within [`STATEMENT_DEADLINE`].

@@ -111,16 +111,14 @@ fn statements(wanted: &[(&str, &str)]) -> String {
 }
 
 async fn verify(session: &Session, wanted: &[(&str, &str)]) -> Result<(), Fault> {
-    let names: Vec<&str> = wanted.iter().map(|(name, _)| *name).collect();
-    let shown = session
-        .query(
-            "SELECT pg_catalog.current_setting(name) FROM pg_catalog.unnest($1::text[]) WITH ORDINALITY AS n(name, place)
-             ORDER BY place",
-            &[&names],
-        )
-        .await?;
-    for ((name, value), row) in wanted.iter().zip(&shown) {
-        let shown: String = row.get(0);
+    let columns: Vec<String> = wanted
+        .iter()
+        .map(|(name, _)| format!("pg_catalog.current_setting('{name}')"))
+        .collect();
+    let sql = format!("SELECT {}", columns.join(", "));
+    let row = session.query_one(&sql, &[]).await?;
+    for (column, (name, value)) in wanted.iter().enumerate() {
+        let shown: String = row.get(column);
         let shown = if *name == "search_path" {
             shown.trim_matches('"')
         } else {
