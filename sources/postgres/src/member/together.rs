@@ -26,6 +26,10 @@ const TOGETHER: usize = 64;
 /// one group is stored while the next is read.
 const TOGETHER_BYTES: u64 = 2 << 20;
 
+/// The size to which groups shrink near the end, in bytes. Sessions then finish at about the same
+/// time, and little is left to store.
+const LAST_GROUP_BYTES: u64 = 512 << 10;
+
 /// The average size in bytes from which each relation of a group gets its own statement. A combined
 /// statement saves round trips, but each row costs the server 50% more.
 const APART_BYTES: u64 = 128 << 10;
@@ -45,7 +49,7 @@ pub(super) struct ReadGroup {
 }
 
 /// The server's response for a group, in blocks of whole rows.
-enum GroupBlocks {
+pub(super) enum GroupBlocks {
     /// The rows of all relations, each tagged with its relation's index.
     Together(Vec<Bytes>),
     /// The rows of each relation separately.
@@ -70,16 +74,20 @@ pub(super) fn groups(
     let mut groups: Vec<ReadGroup> = Vec::new();
     let (apart, together): (Vec<_>, Vec<_>) =
         relations.partition(|(layout, _)| expressive.contains(&layout.oid));
+    let all = apart.iter().chain(&together);
+    let mut left: u64 = all.map(|(layout, _)| size(layout)).sum();
     for (are_apart, relations) in [(false, together), (true, apart)] {
         for (layout, forms) in relations {
             if are_apart && copy_unplanned(&layout, Spelling::Direct).is_none() {
                 continue;
             }
             let bytes = size(&layout);
+            let limit = (left / 2).clamp(LAST_GROUP_BYTES, TOGETHER_BYTES);
+            left -= bytes;
             let is_full = |group: &ReadGroup| {
                 group.are_apart != are_apart
                     || group.relations.len() >= TOGETHER
-                    || group.bytes + bytes > TOGETHER_BYTES
+                    || group.bytes + bytes > limit
             };
             if groups.last().is_none_or(is_full) {
                 groups.push(ReadGroup {
@@ -114,48 +122,46 @@ pub(super) async fn with_expressions(session: &Session) -> Result<BTreeSet<Oid>,
 }
 
 impl ReadGroup {
-    /// Reads the rows of all relations in the group, in order, in the session's transaction. A
-    /// backup passes a `throttle` to limit the rate.
+    /// Fetches the rows of all relations in the group, in the session's transaction. A backup
+    /// passes a `throttle` to limit the rate.
     ///
     /// # Errors
     /// A server error, or `ResourceExhausted` if the rows do not fit in memory.
-    pub(super) async fn read(
-        self: &Arc<Self>,
-        env: &Env,
+    pub(super) async fn fetch(
+        &self,
         throttle: Option<&MemberThrottle>,
         session: &Session,
+    ) -> Result<GroupBlocks, Fault> {
+        let spelling = session.spelling();
+        let mut room = MAX_GROUP_RESPONSE_BYTES;
+        if !self.are_apart {
+            let sql = copy_together(&self.relations, spelling);
+            let blocks = blocks(throttle, session, &sql, &mut room).await?;
+            return Ok(GroupBlocks::Together(blocks));
+        }
+        let mut all = Vec::with_capacity(self.relations.len());
+        for layout in &self.relations {
+            let sql = copy_unplanned(layout, spelling).ok_or_else(|| {
+                Fault::new(
+                    ErrorCode::Unsupported,
+                    format!("{} can only be copied with a query", layout.display_name()),
+                )
+            })?;
+            all.push(blocks(throttle, session, &sql, &mut room).await?);
+        }
+        Ok(GroupBlocks::Apart(all))
+    }
+
+    /// Splits the fetched rows by relation, in order, and sums them.
+    pub(super) async fn split(
+        self: &Arc<Self>,
+        env: &Env,
+        blocks: GroupBlocks,
     ) -> Result<Vec<RelationRows>, Fault> {
-        let answer = answer(throttle, session, self).await?;
         let group = Arc::clone(self);
-        env.blocking(move || split_by_relation(&answer, &group))
+        env.blocking(move || split_by_relation(&blocks, &group))
             .await
     }
-}
-
-/// Fetches all rows of a group.
-async fn answer(
-    throttle: Option<&MemberThrottle>,
-    session: &Session,
-    group: &ReadGroup,
-) -> Result<GroupBlocks, Fault> {
-    let spelling = session.spelling();
-    let mut room = MAX_GROUP_RESPONSE_BYTES;
-    if !group.are_apart {
-        let sql = copy_together(&group.relations, spelling);
-        let blocks = blocks(throttle, session, &sql, &mut room).await?;
-        return Ok(GroupBlocks::Together(blocks));
-    }
-    let mut all = Vec::with_capacity(group.relations.len());
-    for layout in &group.relations {
-        let sql = copy_unplanned(layout, spelling).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Unsupported,
-                format!("{} can only be copied with a query", layout.display_name()),
-            )
-        })?;
-        all.push(blocks(throttle, session, &sql, &mut room).await?);
-    }
-    Ok(GroupBlocks::Apart(all))
 }
 
 /// Fetches all rows of a statement, and deducts their size from the byte budget `room`.

@@ -3,7 +3,7 @@
 
 use futures::future::join;
 use holdfast_types::{ErrorCode, Fault, RowSum};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use tokio_postgres::types::Type;
 
@@ -109,7 +109,7 @@ impl Restorer {
         let size = |layout: &Layout| loaded.get(&layout.oid).map_or(0, |sum| sum.bytes.0);
         let groups = groups(held.zip(forms), &none, size);
         let has_several = groups.len() > 1;
-        let queue = Mutex::new(groups);
+        let queue = Mutex::new(VecDeque::from(groups));
         let on_second_session = async {
             if !has_several {
                 return Ok(Vec::new());
@@ -128,13 +128,22 @@ impl Restorer {
     async fn same_in_groups(
         &self,
         session: &Session,
-        queue: &Mutex<Vec<ReadGroup>>,
+        queue: &Mutex<VecDeque<ReadGroup>>,
         loaded: &Sums,
     ) -> Vec<Oid> {
-        let next = || lock(queue).pop().map(Arc::new);
+        let fetch = || async {
+            let group = Arc::new(lock(queue).pop_front()?);
+            let blocks = group.fetch(None, session).await;
+            Some((group, blocks))
+        };
         let mut same = Vec::new();
-        while let Some(group) = next() {
-            let Ok(rows) = group.read(self.env(), None, session).await else {
+        let mut fetched = fetch().await;
+        while let Some((group, blocks)) = fetched {
+            // The server sends the next group while this one is summed.
+            let splitting = async { group.split(self.env(), blocks?).await };
+            let rows;
+            (rows, fetched) = join(splitting, fetch()).await;
+            let Ok(rows) = rows else {
                 continue;
             };
             for (layout, held) in group.relations.iter().zip(rows) {

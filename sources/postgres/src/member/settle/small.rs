@@ -27,7 +27,7 @@ use crate::layout::{Layout, Oid};
 use crate::member::catalog::{Content, DatabaseCatalog, RelationEntry};
 use crate::member::shared_rows::SharedWriter;
 use crate::member::stamps;
-use crate::member::together::{ReadGroup, RelationRows, groups, with_expressions};
+use crate::member::together::{GroupBlocks, ReadGroup, RelationRows, groups, with_expressions};
 use crate::session::Session;
 
 /// The number of additional concurrent statements, if the member has idle streams.
@@ -113,8 +113,11 @@ impl SmallCopies {
         let more = settling.member.throttle.idle_streams(MORE_AT_ONCE);
         let snapshot = held.id()?;
         let reading = stream::iter(groups)
-            .map(|group| read_group(settling, snapshot, Arc::new(group)))
-            .buffered(1 + more.len());
+            .map(|group| fetch_group(settling, snapshot, group))
+            .buffered(1 + more.len())
+            // Keep fetching while a group is split.
+            .map(|fetched| split_group(settling, fetched))
+            .buffered(2);
         let part_size = settling.backup.part_size.0;
         let objects = std::mem::take(&mut self.objects);
         let mut writer = SharedWriter::new(held.lsn(), part_size, objects);
@@ -122,8 +125,12 @@ impl SmallCopies {
         let (sender, mut groups) = mpsc::channel(0);
         let reading = reading.map(Ok).forward(sender).map(Ok);
         let writing = async {
-            while let Some((group, read)) = groups.next().await {
-                let GroupRows { rows, unmoved } = match read {
+            while let Some(read) = groups.next().await {
+                let GroupRows {
+                    group,
+                    rows,
+                    unmoved,
+                } = match read {
                     Ok(read) => read,
                     Err(fault) => {
                         tracing::debug!(%fault, "small relations are read one by one");
@@ -240,32 +247,44 @@ impl SmallCopy {
 }
 
 /// The rows read from a group.
-struct GroupRows {
-    rows: Vec<RelationRows>,
+struct GroupRows<R> {
+    group: Arc<ReadGroup>,
+    rows: R,
     /// The relations whose rows match the final snapshot.
     unmoved: BTreeSet<Oid>,
 }
 
-async fn read_group(
+async fn fetch_group(
     settling: &SettleContext<'_>,
     snapshot: &str,
-    group: Arc<ReadGroup>,
-) -> (Arc<ReadGroup>, Result<GroupRows, Fault>) {
+    group: ReadGroup,
+) -> Result<GroupRows<GroupBlocks>, Fault> {
     let member = settling.member;
-    let read = async {
-        let session = member.data(&settling.plan.name).await?;
-        // Each group has its own transaction, so a relation is only locked while its group is read.
-        import(&session, snapshot).await?;
-        let rows = group
-            .read(&member.env, Some(&member.throttle), &session)
-            .await?;
-        let unmoved = unmoved(&session, &group.relations).await?;
-        session.execute("COMMIT").await?;
-        member.idle.give_back(session);
-        Ok::<_, Fault>(GroupRows { rows, unmoved })
-    };
-    let read = read.await;
-    (group, read)
+    let session = member.data(&settling.plan.name).await?;
+    // Each group has its own transaction, so a relation is only locked while its group is read.
+    import(&session, snapshot).await?;
+    let rows = group.fetch(Some(&member.throttle), &session).await?;
+    let unmoved = unmoved(&session, &group.relations).await?;
+    session.execute("COMMIT").await?;
+    member.idle.give_back(session);
+    Ok(GroupRows {
+        group: Arc::new(group),
+        rows,
+        unmoved,
+    })
+}
+
+async fn split_group(
+    settling: &SettleContext<'_>,
+    fetched: Result<GroupRows<GroupBlocks>, Fault>,
+) -> Result<GroupRows<Vec<RelationRows>>, Fault> {
+    let fetched = fetched?;
+    let env = &settling.member.env;
+    Ok(GroupRows {
+        rows: fetched.group.split(env, fetched.rows).await?,
+        group: fetched.group,
+        unmoved: fetched.unmoved,
+    })
 }
 
 /// Returns the relations that still have the name and file in the session's snapshot. The session's
