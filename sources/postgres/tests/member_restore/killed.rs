@@ -165,3 +165,45 @@ async fn a_finished_restore_survives_a_crash_of_the_server() {
     assert_eq!(hidden(&server, 582, &["again"]), "");
     assert_eq!(contents(&server, "again"), truth);
 }
+
+/// A crash between two phases fails no statement. Only the session that outlasts them shows it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_that_may_have_missed_a_crash_is_not_published() {
+    let server = Server::start(Options::default());
+    let database = server.create_database("unseen");
+    // Refreshing the view ends the restore's oldest session. It sees the database's final name.
+    server.psql(
+        &database,
+        "CREATE UNLOGGED TABLE cache (id integer PRIMARY KEY); INSERT INTO cache SELECT generate_series(1, 900);
+         CREATE MATERIALIZED VIEW ends_session AS SELECT coalesce(pg_terminate_backend((
+             SELECT pid FROM pg_stat_activity WHERE datname = 'again' AND state = 'idle'
+             ORDER BY backend_start LIMIT 1), 60000), true)",
+    );
+    let source = member(&server, "unseen");
+    let mut store = Store::default();
+    let target = Target::Databases(vec![database.clone()]);
+    store.backup(&source, 8, target, false, |_| {}).await;
+    source.release(HoldId(8)).await.expect("released");
+    let truth = contents(&server, &database);
+
+    let restore = renamed(583, &database, "again", None);
+    let mut counted = LoadCounter::default();
+    let loaded = store.load(&restorer(&server), &restore, &mut counted).await;
+    loaded.expect("loaded");
+    // End the sessions of the load.
+    server.stop();
+    server.launch();
+    let finished = restorer(&server).finish(&restore, &store).await;
+    let fault = finished.expect_err("the session was lost");
+    assert!(fault.is_retryable(), "{fault}");
+    assert!(
+        fault.message.starts_with("cannot finish the restore"),
+        "{fault}"
+    );
+
+    server.kill();
+    server.launch();
+    let finished = restorer(&server).finish(&restore, &store).await;
+    finished.expect("finished");
+    assert_eq!(contents(&server, "again"), truth);
+}

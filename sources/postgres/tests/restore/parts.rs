@@ -5,6 +5,7 @@ use crate::support::{
 };
 use futures::{StreamExt, stream};
 use holdfast_postgres::restore::{DatabaseRestore, LoadOutcome, RestoreName};
+use holdfast_postgres::schema::{Plan, PlanOptions};
 use holdfast_postgres::sequences::{self, SequenceMode};
 use holdfast_postgres_testing::Server;
 use holdfast_types::{ErrorCode, Fault, JobId};
@@ -118,6 +119,25 @@ async fn every_load_that_a_check_rejected_is_tried_again() {
     assert_eq!(restore.put_checks_off("late").await, Ok(true));
     assert_eq!(restore.put_checks_off("late").await, Ok(false));
     discard(server, 431).await;
+}
+
+/// An extension's table can be loaded before all tables exist.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn checks_of_tables_that_follow_a_rejected_load_are_deferred() -> Result<(), Fault> {
+    let server = Server::shared();
+    let database = server.create_database("later_checks");
+    server.psql(&database, "CREATE TABLE t (due date CONSTRAINT ahead CHECK (due > current_date), CONSTRAINT known CHECK (due IS NOT NULL))");
+    let backup = Backup::take(server, &database).await;
+    let restore = restore_of(server, &backup, 433, "never");
+    restore.create(None, true).await?;
+    restore.put_checks_off("early").await?;
+
+    let plan = Plan::of(&backup.archive, &PlanOptions::default());
+    restore.before(&plan, &Watch::default()).await?;
+    let checks = "SELECT conname FROM pg_constraint WHERE conrelid = 't'::regclass";
+    assert_eq!(server.psql(restore.hidden(), checks), "known");
+    discard(server, 433).await;
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
