@@ -40,6 +40,9 @@ const STATUS_AGAIN: Duration = Duration::from_millis(200);
 /// The free bytes below which such a node accepts no new work. It needs few, because its log is
 /// short.
 pub(crate) const RESERVE_ALONE: u64 = 64 << 20;
+/// The bytes of log entries after which such a node takes a snapshot. Every command of a chain
+/// starts by replaying the entries since the last one.
+const SNAPSHOT_BYTES_ALONE: u64 = 1 << 20;
 
 /// The startup report of a process. With `--json` it is the first line of stdout.
 #[derive(Debug, Serialize, Deserialize)]
@@ -239,6 +242,9 @@ pub(crate) async fn start_coordinator(
         raft.election_max = 2 * SINGLE_NODE_ELECTION_TIMEOUT;
         raft.heartbeat = SINGLE_NODE_ELECTION_TIMEOUT / 2;
         raft.disk_reserve = RESERVE_ALONE;
+        raft.snapshot_bytes = SNAPSHOT_BYTES_ALONE;
+        // No follower needs older entries.
+        raft.kept_entries = 0;
     }
     let mut config = CoordinatorConfig::new(raft, role.listen, key);
     if !role.for_good {

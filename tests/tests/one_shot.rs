@@ -111,6 +111,48 @@ fn a_chain_without_a_cluster() {
     assert_eq!(content(&other, &bank), content(&server, &bank));
 }
 
+/// Without a snapshot, each command would replay the raft log of all earlier ones.
+#[test]
+fn a_long_chain_goes_on_from_a_snapshot_of_its_state() {
+    let server = Server::start(Options::default());
+    let shop = server.create_database("shop");
+    // Each layer adds the names of all tables to the log.
+    server.psql(
+        &shop,
+        "CREATE TABLE orders (id serial PRIMARY KEY);
+         DO $$ BEGIN FOR i IN 1..1000 LOOP EXECUTE format('CREATE TABLE %I (id int)', lpad(i::text, 63, 't')); END LOOP; END $$",
+    );
+    let place = TestDirectory::new();
+    let (dsn, into) = (server.dsn(&shop), place.collection());
+    let state = place.path("state");
+    ok(&run(&backup_line(&dsn, &into, &state, &["--start-chain"])));
+    let append = || {
+        server.psql(&shop, "INSERT INTO orders DEFAULT VALUES");
+        ok(&run(&backup_line(&dsn, &into, &state, &["--append"])));
+    };
+    let has_snapshot = || {
+        let files = std::fs::read_dir(place.path("state/coordinator")).expect("the state");
+        let mut names = files.map(|file| file.expect("a file").file_name());
+        names.any(|name| name.to_string_lossy().starts_with("snapshot-"))
+    };
+    for layers in (1..).take_while(|_| !has_snapshot()) {
+        assert!(layers < 20, "no snapshot after {layers} layers");
+        append();
+    }
+    // A command may end before its snapshot is complete. The next one then takes it again.
+    append();
+    append();
+    ok(&run(&[
+        "restore",
+        "FROM",
+        &into,
+        "--to",
+        &server.dsn("copy"),
+    ]));
+    let orders = "SELECT id FROM orders ORDER BY id";
+    assert_eq!(server.psql("copy", orders), server.psql(&shop, orders));
+}
+
 #[test]
 fn a_chain_that_cannot_be_started_is_told() {
     let server = Server::start(Options::default().set("wal_level", "replica"));
