@@ -17,7 +17,7 @@ const MAX_BATCH_STEPS: usize = 50;
 pub(super) const SMALL_BYTES: u64 = 1 << 20;
 
 /// The maximum total size of the tables in a batch, so that several sessions share the work.
-const MAX_BATCH_BYTES: u64 = 4 << 20;
+const MAX_BATCH_BYTES: u64 = 1 << 20;
 
 /// The prefix of steps that create an object in a tablespace. The setting lasts for the rest of the
 /// transaction.
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(groups, expected);
         let many = in_groups(0..(MAX_BATCH_STEPS as u64 + 1), |it| *it, small);
         assert_eq!(many.len(), 2);
-        let heavy = in_groups([SMALL_BYTES; 9], |it| *it, small);
+        let heavy = in_groups([MAX_BATCH_BYTES / 4; 9], |it| *it, small);
         assert_eq!(heavy.iter().map(Vec::len).collect::<Vec<_>>(), [4, 4, 1]);
     }
 

@@ -100,6 +100,11 @@ async fn a_row_that_goes_behind_the_restores_back_is_noticed() {
         "CREATE TABLE keyed (id int PRIMARY KEY, v text); INSERT INTO keyed SELECT i, md5(i::text) FROM generate_series(1, 300) i;
          CREATE TYPE mood AS ENUM ('sad', 'ok'); CREATE TABLE counted (id int PRIMARY KEY, m mood); INSERT INTO counted VALUES (1, 'ok'), (2, 'sad')",
     );
+    // These tables are read back in several groups, by several sessions.
+    server.psql(
+        &database,
+        "DO $$ BEGIN FOR i IN 1..6 LOOP EXECUTE format('CREATE TABLE wide%s AS SELECT repeat(''x'', 900000) AS v', i); END LOOP; END $$",
+    );
     let source = member(server, "held");
     let mut store = Store::default();
     let target = Target::Databases(vec![database.clone()]);
@@ -109,6 +114,7 @@ async fn a_row_that_goes_behind_the_restores_back_is_noticed() {
         ("keyed", "DELETE FROM keyed WHERE id = 7"),
         ("keyed", "UPDATE keyed SET v = 'other' WHERE id = 8"),
         ("counted", "DELETE FROM counted WHERE id = 2"),
+        ("wide6", "UPDATE wide6 SET v = upper(v)"),
     ];
     for (number, (table, harm)) in harms.into_iter().enumerate() {
         let job = 710 + number as u64;
@@ -117,7 +123,7 @@ async fn a_row_that_goes_behind_the_restores_back_is_noticed() {
         let loaded = store
             .load(&worker, &restore, &mut LoadCounter::default())
             .await;
-        assert_eq!(loaded.expect("loaded"), 302);
+        assert_eq!(loaded.expect("loaded"), 308);
         let place = hidden(server, job, &[]);
         server.psql(place.trim(), harm);
         let fault = worker.finish(&restore, &store).await.expect_err("harmed");

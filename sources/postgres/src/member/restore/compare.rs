@@ -1,9 +1,9 @@
 //! Verifies a restore. It compares the loaded rows with the backup's counts, and the target's
 //! contents with the loaded rows.
 
-use futures::future::join;
+use futures::TryFutureExt;
 use holdfast_types::{ErrorCode, Fault, RowSum};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use tokio_postgres::types::Type;
 
@@ -41,9 +41,9 @@ impl Restorer {
             sum.copied().unwrap_or_default()
         };
         let session = destination.data_session().await?;
-        let same = self.same_together(&session, database, &relations, destination, loaded);
-        let same = same.await?;
+        let groups = small_groups(&session, database, &relations, destination, loaded).await?;
         destination.pass_on(session);
+        let same = self.same_in_groups(groups, destination, loaded).await?;
         let (same, mut queue): (Vec<_>, Vec<_>) = relations
             .into_iter()
             .partition(|relation| same.contains(&relation.layout.oid));
@@ -70,90 +70,70 @@ impl Restorer {
         )
         .await
     }
-}
 
-impl Restorer {
-    /// Checksums small tables, many per statement, and returns those that match. The others are
-    /// then compared individually, which identifies the mismatch.
-    async fn same_together(
+    /// Checksums groups of small tables, and returns the tables that match the loaded rows. The
+    /// others are then compared individually, which identifies the mismatch.
+    async fn same_in_groups(
         &self,
-        session: &Session,
-        database: &SelectedDatabase,
-        relations: &[&SelectedRelation],
+        groups: Vec<ReadGroup>,
         destination: &Destination,
         loaded: &Sums,
     ) -> Result<BTreeSet<Oid>, Fault> {
-        let mut tables = Vec::new();
-        for relation in relations {
-            let layout = &relation.layout;
-            let target = destination.load_target(database, layout)?;
-            let sum = loaded.get(&layout.oid).copied().unwrap_or_default();
-            let is_read = !layout.columns.is_empty() && sum.bytes.0 <= TOGETHER_BYTES;
-            if is_read && is_summed(session, layout, &target, &sum) {
-                tables.push((layout, target));
-            }
-        }
-        let named = tables.iter().map(|(layout, target)| (*layout, target));
-        let named: Vec<(&Layout, &LoadTarget)> = named.collect();
-        let forms = RowForms::read_all(session, &named).await?;
-        let held = tables.iter().map(|(layout, target)| {
-            Arc::new(Layout {
-                schema: target.schema.clone(),
-                name: target.table.clone(),
-                ..Layout::clone(layout)
-            })
-        });
-        // The tables have no indexes, unless the comparison is repeated late. A table that cannot
-        // be read for that reason is compared individually.
-        let none = BTreeSet::new();
-        let size = |layout: &Layout| loaded.get(&layout.oid).map_or(0, |sum| sum.bytes.0);
-        let groups = groups(held.zip(forms), &none, size);
-        let has_several = groups.len() > 1;
-        let queue = Mutex::new(VecDeque::from(groups));
-        let on_second_session = async {
-            if !has_several {
-                return Ok(Vec::new());
-            }
-            let second = Box::pin(destination.data_session()).await?;
-            let same = self.same_in_groups(&second, &queue, loaded).await;
-            destination.pass_on(second);
-            Ok::<_, Fault>(same)
-        };
-        let on_first_session = self.same_in_groups(session, &queue, loaded);
-        let (first, second) = join(on_first_session, on_second_session).await;
-        Ok(first.into_iter().chain(second?).collect())
-    }
-
-    /// Reads groups until the queue is empty. Returns the tables that match the loaded rows.
-    async fn same_in_groups(
-        &self,
-        session: &Session,
-        queue: &Mutex<VecDeque<ReadGroup>>,
-        loaded: &Sums,
-    ) -> Vec<Oid> {
-        let fetch = || async {
-            let group = Arc::new(lock(queue).pop_front()?);
-            let blocks = group.fetch(None, session).await;
-            Some((group, blocks))
-        };
-        let mut same = Vec::new();
-        let mut fetched = fetch().await;
-        while let Some((group, blocks)) = fetched {
-            // The server sends the next group while this one is summed.
-            let splitting = async { group.split(self.env(), blocks?).await };
-            let rows;
-            (rows, fetched) = join(splitting, fetch()).await;
-            let Ok(rows) = rows else {
-                continue;
-            };
-            for (layout, held) in group.relations.iter().zip(rows) {
-                if held.sum == loaded.get(&layout.oid).copied().unwrap_or_default() {
-                    same.push(layout.oid);
+        let same = &Mutex::new(BTreeSet::new());
+        run_on_sessions(INDEX_LIMITS.sessions, groups, |groups| async move {
+            let session = destination.data_session().await?;
+            for group in groups {
+                let group = Arc::new(group);
+                let fetched = group.fetch(None, &session);
+                let rows = fetched.and_then(|blocks| group.split(self.env(), blocks));
+                let rows = rows.await.unwrap_or_default();
+                for (layout, held) in group.relations.iter().zip(rows) {
+                    if held.sum == loaded.get(&layout.oid).copied().unwrap_or_default() {
+                        lock(same).insert(layout.oid);
+                    }
                 }
             }
-        }
-        same
+            destination.pass_on(session);
+            Ok(())
+        })
+        .await?;
+        Ok(std::mem::take(&mut lock(same)))
     }
+}
+
+/// Groups the small tables that can be checksummed, under their hidden names.
+async fn small_groups(
+    session: &Session,
+    database: &SelectedDatabase,
+    relations: &[&SelectedRelation],
+    destination: &Destination,
+    loaded: &Sums,
+) -> Result<Vec<ReadGroup>, Fault> {
+    let mut tables = Vec::new();
+    for relation in relations {
+        let layout = &relation.layout;
+        let target = destination.load_target(database, layout)?;
+        let sum = loaded.get(&layout.oid).copied().unwrap_or_default();
+        let is_read = !layout.columns.is_empty() && sum.bytes.0 <= TOGETHER_BYTES;
+        if is_read && is_summed(session, layout, &target, &sum) {
+            tables.push((layout, target));
+        }
+    }
+    let named = tables.iter().map(|(layout, target)| (*layout, target));
+    let named: Vec<(&Layout, &LoadTarget)> = named.collect();
+    let forms = RowForms::read_all(session, &named).await?;
+    let held = tables.iter().map(|(layout, target)| {
+        Arc::new(Layout {
+            schema: target.schema.clone(),
+            name: target.table.clone(),
+            ..Layout::clone(layout)
+        })
+    });
+    // The tables have no indexes, unless the comparison is repeated late. A table that cannot
+    // be read for that reason is compared individually.
+    let none = BTreeSet::new();
+    let size = |layout: &Layout| loaded.get(&layout.oid).map_or(0, |sum| sum.bytes.0);
+    Ok(groups(held.zip(forms), &none, size))
 }
 
 async fn compare_one(
