@@ -10,6 +10,7 @@ const POSITION_HLC: u8 = 1;
 const POSITION_LSN: u8 = 2;
 
 /// Builds the error for corrupted data.
+#[cold]
 pub(crate) fn corrupted(what: &str, why: &str) -> Fault {
     Fault::new(ErrorCode::Corrupted, format!("{what} is damaged: {why}"))
 }
@@ -19,6 +20,7 @@ pub(crate) fn corrupted(what: &str, why: &str) -> Fault {
 pub(crate) struct Encoder(pub(crate) Vec<u8>);
 
 impl Encoder {
+    #[inline]
     pub(crate) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
         self.0.extend_from_slice(bytes);
         self
@@ -41,6 +43,7 @@ impl Encoder {
     }
 
     /// Writes seven bits per byte, low bits first, with the top bit set on all bytes but the last.
+    #[inline]
     pub(crate) fn varint(&mut self, mut value: u64) -> &mut Self {
         while value >= 0x80 {
             self.0.push((value as u8 & 0x7f) | 0x80);
@@ -51,6 +54,7 @@ impl Encoder {
     }
 
     /// Writes the length as a varint, then the bytes.
+    #[inline]
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         self.varint(bytes.len() as u64).raw(bytes)
     }
@@ -167,6 +171,7 @@ impl<'a> Decoder<'a> {
         corrupted(self.what, why)
     }
 
+    #[inline]
     pub(crate) fn raw(&mut self, length: usize) -> Result<&'a [u8], Fault> {
         match self.rest.split_at_checked(length) {
             Some((head, rest)) => {
@@ -206,6 +211,14 @@ impl<'a> Decoder<'a> {
 
     #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64, Fault> {
+        if let [byte @ ..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(u64::from(*byte));
+        }
+        self.long_varint()
+    }
+
+    fn long_varint(&mut self) -> Result<u64, Fault> {
         let mut value = 0u64;
         for shift in (0..64u32).step_by(7) {
             let byte = self.u8()?;

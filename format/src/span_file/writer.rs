@@ -191,6 +191,9 @@ impl SpanFileWriter {
                 }
                 last.clear();
                 last.extend_from_slice(key);
+                if *at == position {
+                    return Ok(());
+                }
                 *at = position;
             }
         }

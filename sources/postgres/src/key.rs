@@ -94,6 +94,7 @@ impl Key {
 ///
 /// # Errors
 /// As [`Key::of`].
+#[inline]
 pub(crate) fn key_into(row: &[u8], columns: &[usize], key: &mut Vec<u8>) -> Result<(), Fault> {
     key.clear();
     if columns.is_empty() {
@@ -110,6 +111,7 @@ pub(crate) fn key_into(row: &[u8], columns: &[usize], key: &mut Vec<u8>) -> Resu
     Ok(())
 }
 
+#[cold]
 fn missing() -> Fault {
     Fault::new(ErrorCode::Corrupted, "a row has no value in a key column")
 }

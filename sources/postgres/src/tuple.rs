@@ -181,6 +181,7 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
     }
 }
 
+#[cold]
 fn malformed(why: &str) -> Fault {
     Fault::new(ErrorCode::Corrupted, format!("a row is malformed: {why}"))
 }

@@ -165,6 +165,7 @@ pub(super) fn header_length(front: &[u8]) -> Result<Option<usize>, Fault> {
 
 /// Returns the length of the first row or the trailer in `front`, if it is complete. Resumes the
 /// scan at `seen` and advances it.
+#[inline]
 fn row_length(
     front: &[u8],
     columns: usize,
@@ -243,6 +244,7 @@ pub(super) fn stopped() -> Fault {
     Fault::new(ErrorCode::Unavailable, "the COPY ended early")
 }
 
+#[cold]
 pub(super) fn malformed(why: &str) -> Fault {
     Fault::new(
         ErrorCode::Corrupted,
