@@ -60,14 +60,16 @@ impl HeldSnapshot {
         show: &(dyn Fn(&HoldWait) + Send + Sync),
     ) -> Result<Self, Fault> {
         let holder = || Box::pin(Session::connect(env, dsn, Purpose::Control));
-        let slots = Box::pin(ReplicationSession::connect(env, dsn));
-        let (first, mut slots) = try_join!(holder(), slots)?;
-        let system_id = slots.identify().await?.system_id;
-        // A temporary slot belongs to its session, so the backend's pid makes the name unique.
-        let name = format!("holdfast_exact_{}", slots.pid());
-        let creating = create_slot(&first, &mut slots, &name, true, deadline, show);
-        // The server mostly waits for its disk while it creates the slot.
-        let (slot, second) = try_join!(creating, holder())?;
+        let creating = async {
+            let slots = Box::pin(ReplicationSession::connect(env, dsn));
+            let (first, mut slots) = try_join!(holder(), slots)?;
+            let system_id = slots.identify().await?.system_id;
+            // A temporary slot belongs to its session, so the backend's pid makes the name unique.
+            let name = format!("holdfast_exact_{}", slots.pid());
+            let slot = create_slot(&first, &mut slots, &name, true, deadline, show).await?;
+            Ok((first, slots, system_id, name, slot))
+        };
+        let ((first, mut slots, system_id, name, slot), second) = try_join!(creating, holder())?;
         let mut held = Self {
             lsn: slot.consistent_point,
             system_id: Some(system_id),

@@ -51,8 +51,9 @@ pub const STALL_DEADLINE: Duration = Duration::from_secs(600);
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An expression for the number of client connections. Without `pg_read_all_stats`, the backend
-/// type of other roles is hidden. A client is then recognised by having a role and a database.
-pub(crate) const CLIENTS: &str = "(SELECT count(*) FROM pg_catalog.pg_stat_activity AS c WHERE c.backend_type = 'client backend' \
+/// type of other roles is hidden. A client is then recognised by having a role and a database. The
+/// view `pg_stat_activity` has the same rows, but takes much longer to plan.
+pub(crate) const CLIENTS: &str = "(SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) AS c WHERE c.backend_type = 'client backend' \
      OR c.backend_type IS NULL AND c.usesysid IS NOT NULL AND c.datid IS NOT NULL)";
 
 /// A connection to one database.

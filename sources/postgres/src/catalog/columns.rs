@@ -27,14 +27,14 @@ pub(super) async fn columns(
         .query(
             "SELECT a.attrelid, a.attnum, a.attname::text, a.atttypid, a.atttypmod,
                     pg_catalog.format_type(a.atttypid, a.atttypmod), a.attnotnull, a.attgenerated <> '',
-                    CASE WHEN a.attcollation <> t.typcollation
-                         THEN pg_catalog.quote_ident(cn.nspname) || '.' || pg_catalog.quote_ident(co.collname) END
+                    CASE WHEN a.attcollation <> t.typcollation THEN (
+                        SELECT pg_catalog.quote_ident(cn.nspname) || '.' || pg_catalog.quote_ident(co.collname)
+                        FROM pg_catalog.pg_collation co JOIN pg_catalog.pg_namespace cn ON cn.oid = co.collnamespace
+                        WHERE co.oid = a.attcollation) END
              FROM pg_catalog.pg_attribute a
              JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
              JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
              JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
-             LEFT JOIN pg_catalog.pg_collation co ON co.oid = a.attcollation
-             LEFT JOIN pg_catalog.pg_namespace cn ON cn.oid = co.collnamespace
              WHERE c.relkind = 'r' AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
                AND a.attnum > 0 AND NOT a.attisdropped AND ($1::oid IS NULL OR c.oid = $1)
              ORDER BY a.attrelid, a.attnum",

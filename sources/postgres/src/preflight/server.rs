@@ -152,7 +152,7 @@ pub(super) async fn connections(
                   - coalesce(pg_catalog.current_setting('reserved_connections', true)::int8, 0)
                   - {CLIENTS},
                 r.rolconnlimit::int8,
-                (SELECT count(*) FROM pg_catalog.pg_stat_activity a WHERE a.usename = current_user AND a.backend_type = 'client backend')
+                (SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) a WHERE a.usesysid = r.oid AND a.backend_type = 'client backend')
          FROM pg_catalog.pg_roles r WHERE r.rolname = current_user"
     );
     let row = session.query_one(&sql, &[]).await?;

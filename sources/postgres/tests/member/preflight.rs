@@ -274,3 +274,20 @@ async fn a_standby_gets_snapshot_mode() {
         .get(0);
     assert_eq!(rows, 1);
 }
+
+#[tokio::test]
+async fn only_a_roles_own_sessions_count_against_its_limit() {
+    let server = &Server::start_alike(Options::default());
+    let database = server.create_database("few_sessions");
+    server.psql(
+        &database,
+        "CREATE ROLE few_sessions LOGIN CONNECTION LIMIT 7",
+    );
+    let _of_another_role = connect(server, &database).await;
+    let report = look(server, "few_sessions", &database).await;
+    let [finding] = about(&report, "connections")[..] else {
+        panic!("{report}");
+    };
+    // The check itself has one session.
+    assert!(finding.message.starts_with("6 are free"), "{report}");
+}
