@@ -43,7 +43,7 @@ fn a_long_chain_goes_on_from_a_snapshot_of_its_state() {
     server.psql(
         &shop,
         "CREATE TABLE orders (id serial PRIMARY KEY);
-         DO $$ BEGIN FOR i IN 1..1000 LOOP EXECUTE format('CREATE TABLE %I (id int)', lpad(i::text, 63, 't')); END LOOP; END $$",
+         DO $$ BEGIN FOR i IN 1..1000 LOOP EXECUTE format('CREATE TABLE %I (id int)', rpad(i::text, 63, 't')); END LOOP; END $$",
     );
     let place = TestDirectory::new();
     let (dsn, into) = (server.dsn(&shop), place.collection());
