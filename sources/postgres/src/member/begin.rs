@@ -151,7 +151,7 @@ async fn note_half_dropped(session: &Session, backup: &LoggedBackup) -> Result<(
 }
 
 /// Decodes the parent layer's catalog files, keyed by database.
-pub(super) fn parents(backup: &LoggedBackup) -> Result<BTreeMap<Oid, DatabaseCatalog>, Fault> {
+fn parents(backup: &LoggedBackup) -> Result<BTreeMap<Oid, DatabaseCatalog>, Fault> {
     let read = |bytes: &Bytes| {
         let catalog = DatabaseCatalog::decode(bytes)?;
         if catalog.hold.is_none() {

@@ -4,6 +4,8 @@
 //! A catalog file is one JSON object. Its version only increases, and every version ever written
 //! stays readable.
 
+mod json;
+
 use bytes::Bytes;
 use holdfast_types::{
     ErrorCode, Fault, HeldRows, Hlc, MemberEnd, MissingObjects, Position, Relation, RelationId,
@@ -21,6 +23,7 @@ use crate::hold::HoldNames;
 use crate::layout::{DefinitionReason, Handling, Layout, Lsn, Oid};
 use crate::restore::MaterializedView;
 use crate::schema::{PG_CLASS, application_path};
+pub(crate) use json::{from_json, to_json};
 
 /// The newest version, in which relations may share objects.
 pub const VERSION: u32 = 2;
@@ -286,23 +289,20 @@ impl DatabaseCatalog {
     /// [`ErrorCode::Corrupted`] if it is malformed. [`ErrorCode::Unsupported`] if a newer release
     /// wrote it.
     pub fn decode(bytes: &[u8]) -> Result<Self, Fault> {
-        /// The field that every version of a catalog has.
-        #[derive(Deserialize)]
-        struct VersionHeader {
-            version: u32,
-        }
-        let versioned: VersionHeader = from_json(bytes)?;
-        if versioned.version > VERSION {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "the layer's catalog has version {}, and this build reads up to {VERSION}",
-                    versioned.version
-                ),
-            )
-            .hint("use the version of Holdfast that made the backup, or a newer one"));
-        }
+        check_version(bytes)?;
         from_json(bytes)
+    }
+
+    /// Decodes one database's catalog from a layer's catalog files. Only the start of the others is
+    /// read.
+    pub(super) fn find(files: &[Bytes], database: Oid) -> Result<Option<Self>, Fault> {
+        for bytes in files {
+            check_version(bytes)?;
+            if json::field::<Oid>(bytes, "database")? == database {
+                return from_json(bytes).map(Some);
+            }
+        }
+        Ok(None)
     }
 
     /// Records the number of changed rows for each relation.
@@ -496,29 +496,17 @@ pub fn end_after(position: Position) -> Result<Lsn, Fault> {
     }
 }
 
-/// Encodes a value as JSON.
-pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Fault> {
-    match serde_json::to_vec(value) {
-        Ok(bytes) => Ok(bytes.into()),
-        Err(_) => Err(Fault::new(
-            ErrorCode::Internal,
-            "a catalog cannot be encoded as JSON",
-        )),
+/// Checks that this build can read a catalog file.
+fn check_version(bytes: &[u8]) -> Result<(), Fault> {
+    let version: u32 = json::field(bytes, "version")?;
+    if version <= VERSION {
+        return Ok(());
     }
-}
-
-/// Decodes a value from JSON. The error never quotes the content.
-pub(crate) fn from_json<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, Fault> {
-    serde_json::from_slice(bytes).map_err(|error| {
-        Fault::new(
-            ErrorCode::Corrupted,
-            format!(
-                "a catalog cannot be read: line {}, column {}",
-                error.line(),
-                error.column()
-            ),
-        )
-    })
+    Err(Fault::new(
+        ErrorCode::Unsupported,
+        format!("the layer's catalog has version {version}, and this build reads up to {VERSION}"),
+    )
+    .hint("use the version of Holdfast that made the backup, or a newer one"))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::PostgresMember;
 use super::catalog::{Content, DatabaseCatalog, LargeObjectParts, no_catalog, split_relation_id};
 use super::entry_writer::{EntryForm, EntryWriter};
-use super::lineage::{Base, LayerCatalog, Lineage, broken, read_all};
+use super::lineage::{Base, LayerCatalog, Lineage, broken, read_part};
 use super::read::RowWriter;
 use super::rows::{read_final_row, relation_of};
 use super::scratch_dirs::ScratchDir;
@@ -54,8 +54,7 @@ pub(super) async fn compact(
         });
     }
     let (oid, _) = split_relation_id(database.id);
-    let layers = read_all(layer_reader, true).await?.remove(&oid);
-    let layers = layers.ok_or_else(|| broken("the last layer does not contain it"))?;
+    let layers = read_part(layer_reader, oid).await?;
     let merging = LayerMerge {
         env: &member.env,
         lineages: lineages(&layers)?,

@@ -172,36 +172,64 @@ impl Lineage {
     }
 }
 
-/// Reads the layers of each database in the newest layer, oldest first. With `are_part`, the first
-/// layer may continue one that is not read.
+/// Reads the layers of each database in the newest layer, oldest first.
 ///
 /// # Errors
 /// `Corrupted` if the layers are not consecutive.
 pub(super) async fn read_all(
     layer_reader: &dyn LayerReader,
-    are_part: bool,
 ) -> Result<BTreeMap<Oid, Vec<LayerCatalog>>, Fault> {
     let mut chains: BTreeMap<Oid, Vec<LayerCatalog>> = BTreeMap::new();
     for layer in 0..layer_reader.layers() {
         let mut now: BTreeMap<Oid, Vec<LayerCatalog>> = BTreeMap::new();
         for bytes in layer_reader.catalogs(layer).await? {
             let catalog = DatabaseCatalog::decode(&bytes)?;
-            let mut chain = Vec::new();
-            if catalog.continues {
-                chain = chains.remove(&catalog.database).unwrap_or_default();
-                match chain.last() {
-                    Some(parent) => check_follows(&parent.catalog, &catalog)?,
-                    None if are_part && layer == 0 => {}
-                    None => return Err(broken("the previous layer is missing")),
-                }
-            }
             let database = catalog.database;
-            chain.push(LayerCatalog::new(layer, catalog));
+            let mut chain = chains.remove(&database).unwrap_or_default();
+            append(&mut chain, layer, catalog)?;
             now.insert(database, chain);
         }
         chains = now;
     }
     Ok(chains)
+}
+
+/// Reads the layers of one database in a part of a chain, oldest first. The first layer may
+/// continue one that is not read.
+///
+/// # Errors
+/// `Corrupted` if the layers are not consecutive, or the last one lacks the database.
+pub(super) async fn read_part(
+    layer_reader: &dyn LayerReader,
+    database: Oid,
+) -> Result<Vec<LayerCatalog>, Fault> {
+    let mut chain = Vec::new();
+    for layer in 0..layer_reader.layers() {
+        match DatabaseCatalog::find(&layer_reader.catalogs(layer).await?, database)? {
+            None => chain.clear(),
+            Some(catalog) if layer == 0 => chain.push(LayerCatalog::new(layer, catalog)),
+            Some(catalog) => append(&mut chain, layer, catalog)?,
+        }
+    }
+    match chain.is_empty() {
+        true => Err(broken("the last layer does not contain it")),
+        false => Ok(chain),
+    }
+}
+
+/// Adds a database's next layer, which replaces the older ones unless it continues them.
+fn append(
+    chain: &mut Vec<LayerCatalog>,
+    layer: usize,
+    catalog: DatabaseCatalog,
+) -> Result<(), Fault> {
+    match (catalog.continues, chain.last()) {
+        (true, Some(parent)) => check_follows(&parent.catalog, &catalog)?,
+        (true, None) => return Err(broken("the previous layer is missing")),
+        (false, _) => chain.clear(),
+    }
+    chain.push(LayerCatalog::new(layer, catalog));
+    Ok(())
 }
 
 fn check_follows(parent: &DatabaseCatalog, layer: &DatabaseCatalog) -> Result<(), Fault> {

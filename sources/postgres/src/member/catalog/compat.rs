@@ -127,6 +127,20 @@ fn a_newer_version_is_refused_by_its_number() {
     let bytes = format!("{{\"version\": {}, \"unheard\": 1}}", VERSION + 1);
     let fault = DatabaseCatalog::decode(bytes.as_bytes()).expect_err("unknown");
     assert_eq!(fault.code, ErrorCode::Unsupported);
+    assert_eq!(DatabaseCatalog::find(&[bytes.into()], Oid(1)), Err(fault));
+}
+
+/// Each database of a server looks for its own, so decoding all would take quadratic time.
+#[test]
+fn a_catalog_is_found_without_decoding_the_others() {
+    let (mut own, mut other) = (catalog(1), catalog(1));
+    other.database = Oid(own.database.0 + 1);
+    let start_of_other = other.encode().expect("JSON").slice(..200);
+    let files = [start_of_other, own.encode().expect("JSON")];
+    let find = |database| DatabaseCatalog::find(&files, database).map_err(|fault| fault.code);
+    assert_eq!(find(other.database), Err(ErrorCode::Corrupted));
+    assert_eq!(find(Oid(1)), Ok(None));
+    assert_eq!(find(own.database), Ok(Some(own)));
 }
 
 #[test]

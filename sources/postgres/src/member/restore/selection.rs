@@ -190,7 +190,7 @@ impl Selection {
         layer_reader: &dyn LayerReader,
         scratch_dirs: &Arc<ScratchDirs>,
     ) -> Result<Self, Fault> {
-        let mut chains = read_all(layer_reader, false).await?;
+        let mut chains = read_all(layer_reader).await?;
         let log = layer_reader.log();
         let log = log.as_deref().zip(restore.as_of);
         let log = log.map(|(log, as_of)| LogRestore {

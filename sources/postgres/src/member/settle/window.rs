@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use super::schema::ParentSchema;
 use crate::layout::{Layout, Oid};
-use crate::member::begin::parents;
-use crate::member::catalog::{RelationStamp, split_relation_id};
+use crate::member::catalog::{DatabaseCatalog, RelationStamp, split_relation_id};
 use crate::member::plan::{DatabasePlan, relation_plan};
 
 /// A relation at the start of the window.
@@ -44,7 +43,8 @@ impl Window {
     ) -> Result<Self, Fault> {
         let mut window = Self::default();
         if plan.log.as_ref().is_some_and(|log| log.continues) {
-            let mut parent = parents(backup)?.remove(&plan.database).ok_or_else(|| {
+            let parent = DatabaseCatalog::find(&backup.parent, plan.database)?;
+            let mut parent = parent.ok_or_else(|| {
                 Fault::new(
                     ErrorCode::InvalidArgument,
                     format!("the parent's catalog of database {} is missing", plan.name),
