@@ -8,9 +8,11 @@ mod columns;
 mod databases;
 mod partitions;
 mod relations;
+mod sizes;
 mod types;
 
 pub use databases::{Database, databases, half_dropped};
 pub use partitions::partitions;
-pub(crate) use relations::read_estimated;
+pub(crate) use relations::read_measuring;
 pub use relations::{Access, RelationFacts, read, read_one};
+pub(crate) use sizes::sizes;

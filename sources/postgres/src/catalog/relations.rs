@@ -5,6 +5,7 @@ use tokio_postgres::Row;
 
 use super::classify::{Traits, classify};
 use super::columns::{Columns, columns};
+use super::sizes::measure;
 use crate::layout::{FileNode, Handling, Layout, Oid};
 use crate::session::Session;
 
@@ -39,26 +40,18 @@ pub struct RelationFacts {
     pub copy_only: Vec<String>,
     /// The names of the columns of type `oid`, whose values may refer to catalog rows.
     pub oid_columns: Vec<String>,
-    /// The current size of the heap, in bytes.
+    /// The size of the heap, in bytes.
     pub heap_bytes: u64,
-    /// The current size of the heap and the TOAST table, in bytes.
+    /// The size of the heap and the TOAST table, in bytes.
     pub total_bytes: u64,
 }
 
 /// Lists the relations. The functions in this query bypass the snapshot and return null for dropped
 /// objects. A null privilege therefore counts as granted.
 ///
-/// A size function waits for locks, so one long `ALTER` would block the whole query. For a locked
-/// relation, the query uses the size from the last `VACUUM`. That suffices for a plan, whose last
-/// range is open-ended. For an extension's configuration table, the query also returns its filter
-/// condition.
+/// The size is the one from the last `VACUUM`. For an extension's configuration table, the query
+/// also returns its filter condition.
 const RELATIONS: &str = "
-WITH locked AS MATERIALIZED (
-    SELECT l.relation FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.database
-    WHERE d.datname = pg_catalog.current_database() AND l.locktype = 'relation' AND l.mode = 'AccessExclusiveLock'
-), relation AS (
-    SELECT c.*, c.oid IN (SELECT relation FROM locked) AS locked FROM pg_catalog.pg_class c
-)
 SELECT c.oid, n.nspname::text, c.relname::text, c.relfilenode, c.relkind, c.relpersistence, c.relreplident,
        pg_catalog.pg_get_userbyid(c.relowner)::text, coalesce(pg_catalog.pg_has_role(c.relowner, 'USAGE'), false),
        coalesce(pg_catalog.has_table_privilege(c.oid, 'SELECT'), true),
@@ -70,13 +63,8 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relfilenode, c.relkind, c.relp
        k.indimmediate,
        CASE WHEN k.indexrelid IS NOT NULL
             THEN ARRAY(SELECT k.indkey[i]::int2 FROM pg_catalog.generate_series(0, k.indnkeyatts - 1) AS i ORDER BY i) END,
-       CASE WHEN c.relkind <> 'r' THEN 0
-            WHEN c.locked OR $2 AND k.indexrelid IS NOT NULL
-            THEN c.relpages::int8 * pg_catalog.current_setting('block_size')::int8
-            ELSE coalesce(pg_catalog.pg_relation_size(c.oid), 0) END,
-       CASE WHEN c.relkind <> 'r' OR c.reltoastrelid = 0 OR c.locked OR $2 AND k.indexrelid IS NOT NULL THEN 0
-            ELSE coalesce(pg_catalog.pg_relation_size(c.reltoastrelid), 0) END
-FROM relation c
+       CASE WHEN c.relkind = 'r' THEN c.relpages ELSE 0 END * pg_catalog.current_setting('block_size')::int8
+FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 LEFT JOIN pg_catalog.pg_am am ON am.oid = c.relam
 LEFT JOIN pg_catalog.pg_inherits h ON h.inhrelid = c.oid AND c.relispartition
@@ -99,13 +87,16 @@ ORDER BY c.oid";
 /// # Errors
 /// A query fails.
 pub async fn read(session: &Session) -> Result<Vec<RelationFacts>, Fault> {
-    select(session, None, false).await
+    select(session, None, |_| true).await
 }
 
-/// Like [`read`], but uses the size from the last `VACUUM` for tables with a primary key. This is
-/// several times faster, because the server must open a table to get its current size.
-pub(crate) async fn read_estimated(session: &Session) -> Result<Vec<RelationFacts>, Fault> {
-    select(session, None, true).await
+/// Like [`read`], but measures only the relations that pass the filter, which is much faster. The
+/// others get their size from the last `VACUUM`.
+pub(crate) async fn read_measuring(
+    session: &Session,
+    is_measured: impl Fn(&Layout) -> bool,
+) -> Result<Vec<RelationFacts>, Fault> {
+    select(session, None, is_measured).await
 }
 
 /// Reads one relation. Returns `None` if it no longer exists.
@@ -113,24 +104,27 @@ pub(crate) async fn read_estimated(session: &Session) -> Result<Vec<RelationFact
 /// # Errors
 /// As [`read`].
 pub async fn read_one(session: &Session, oid: Oid) -> Result<Option<RelationFacts>, Fault> {
-    Ok(select(session, Some(oid), false).await?.pop())
+    Ok(select(session, Some(oid), |_| true).await?.pop())
 }
 
 async fn select(
     session: &Session,
     only: Option<Oid>,
-    estimates: bool,
+    is_measured: impl Fn(&Layout) -> bool,
 ) -> Result<Vec<RelationFacts>, Fault> {
     let mut columns = columns(session, only).await?;
-    let rows = session
-        .query(RELATIONS, &[&only.map(|oid| oid.0), &estimates])
-        .await?;
-    rows.iter()
-        .map(|row| {
-            let columns = columns.remove(&row.get(0)).unwrap_or_default();
-            facts(row, columns, session.info().in_recovery)
-        })
-        .collect()
+    let rows = session.query(RELATIONS, &[&only.map(|oid| oid.0)]).await?;
+    let mut relations = Vec::with_capacity(rows.len());
+    for row in rows {
+        let columns = columns.remove(&row.get(0)).unwrap_or_default();
+        relations.push(facts(&row, columns, session.info().in_recovery)?);
+    }
+    let measured = relations
+        .iter_mut()
+        .filter(|it| is_measured(&it.layout))
+        .collect();
+    measure(session, measured).await?;
+    Ok(relations)
 }
 
 /// The OID of the type `oid`.
@@ -138,7 +132,7 @@ const OID_TYPE: Oid = Oid(26);
 
 fn facts(row: &Row, columns: Columns, in_recovery: bool) -> Result<RelationFacts, Fault> {
     let letter = |index: usize| u8::try_from(row.get::<_, i8>(index)).unwrap_or(0);
-    let size = |index: usize| u64::try_from(row.get::<_, i64>(index)).unwrap_or(0);
+    let estimate = u64::try_from(row.get::<_, i64>(20)).unwrap_or(0);
     let in_extension: bool = row.get(15);
     let key: Option<Vec<i16>> = row.get(19);
     let immediate: Option<bool> = row.get(18);
@@ -195,7 +189,7 @@ fn facts(row: &Row, columns: Columns, in_recovery: bool) -> Result<RelationFacts
             .map(|column| column.name.clone())
             .collect(),
         layout,
-        heap_bytes: size(20),
-        total_bytes: size(20) + size(21),
+        heap_bytes: estimate,
+        total_bytes: estimate,
     })
 }

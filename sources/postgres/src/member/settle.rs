@@ -210,7 +210,7 @@ impl SettleContext<'_> {
         if !self.backup.keeps_hold || self.is_published(log).await? {
             return Ok(());
         }
-        let facts = crate::catalog::read(&self.session).await?;
+        let facts = crate::catalog::read_measuring(&self.session, |_| false).await?;
         let gaps = self.gaps().await?;
         let covered = self.covered(&facts);
         let layouts: Vec<Layout> = facts
@@ -355,6 +355,7 @@ impl SettleContext<'_> {
         let whose = (self.plan.name.as_str(), self.session.info().user.as_str());
         report_unknown_sequences(&self.backup.notes, whose, &view.sequences)?;
         if let Some(changes) = &changes {
+            view.measure(&self.session, &changes.replaced).await?;
             // Text may hold names, and only the individual copies check those again.
             let replaced = small.left(self, &view, |layout| {
                 changes.replaced.contains(&layout.oid) && !layout.has_text_columns()
@@ -478,8 +479,7 @@ impl SettleContext<'_> {
                 layout.handling = Handling::Whole(WholeReason::SnapshotMode);
             }
             let seen = view.stamps.relations.get(&layout.oid);
-            let is_kept = layout.is_published()
-                && self.window.planned.contains_key(&layout.oid)
+            let is_kept = self.window.tracks(&layout)
                 && changes.is_some_and(|changes| !changes.replaced.contains(&layout.oid));
             let truncated = changes.and_then(|changes| changes.folded.truncated().get(&layout.oid));
             RelationEntry {

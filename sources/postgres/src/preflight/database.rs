@@ -10,6 +10,7 @@ use crate::catalog::{self, Database};
 use crate::dsn::Dsn;
 use crate::hold::{PREFIX, try_publishing};
 use crate::identifier::quote;
+use crate::layout::Layout;
 use crate::lock_capacity::LockCapacity;
 use crate::sequences;
 use crate::session::{Purpose, Session};
@@ -128,16 +129,13 @@ async fn inside(
     report.findings.extend(publications(&session).await?);
     let locks = locks(&session, &report.name, request.has_exclusions).await?;
     report.findings.extend(locks);
-    let relations = match request.continued.contains(&database.oid) {
-        true => catalog::read_estimated(&session).await?,
-        false => catalog::read(&session).await?,
-    };
-    for facts in relations {
+    let is_new = !request.continued.contains(&database.oid);
+    let is_copied = |layout: &Layout| is_new || !layout.is_published();
+    for facts in catalog::read_measuring(&session, is_copied).await? {
         report.relations.push(relation::look(&session, facts));
     }
     sequences(&session, &request.target, report).await?;
     session.execute("COMMIT").await?;
-    let is_new = !request.continued.contains(&database.oid);
     if is_new && database.may_create && !session.info().in_recovery {
         report
             .findings

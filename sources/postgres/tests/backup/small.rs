@@ -108,6 +108,42 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
     job.member.release(job.hold).await.expect("released");
 }
 
+/// An incremental measures only the tables that it copies. The server's estimates are all zero here.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_grew_is_not_copied_as_a_small_one() {
+    let server = Server::shared();
+    let database = server.create_database("grown");
+    let create = |name: &str| {
+        format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, v text) WITH (autovacuum_enabled = off);
+             ALTER TABLE {name} ALTER v SET STORAGE EXTERNAL;"
+        )
+    };
+    server.psql(
+        &database,
+        &["altered", "unkeyed", "small"].map(create).concat(),
+    );
+    let mut job = Job::over(server, &server.dsn("postgres"), &database, 6101, usual());
+    job.run(false).await.expect("a full");
+    server.psql(&database, &create("added"));
+    server.psql(
+        &database,
+        "INSERT INTO added SELECT i, repeat('x', 20000) FROM generate_series(1, 100) i;
+         INSERT INTO altered TABLE added; ALTER TABLE altered ADD w int DEFAULT 7;
+         INSERT INTO unkeyed TABLE added; ALTER TABLE unkeyed DROP CONSTRAINT unkeyed_pkey;
+         INSERT INTO small VALUES (1); ALTER TABLE small ADD w int DEFAULT 7",
+    );
+    job.run(false).await.expect("an incremental");
+    job.compare(&[&database]).await;
+    for entry in newest(&job).await.relations {
+        let name = entry.layout.name;
+        assert!(entry.content.is_whole(), "{name}");
+        let is_shared = matches!(entry.content, Content::Shared { .. });
+        assert_eq!(is_shared, name == "small", "{name}");
+    }
+    job.member.release(job.hold).await.expect("released");
+}
+
 /// Journals all writes into a table without a key, in the order of each row's changes. The journal
 /// is also copied under the final snapshot, so it shows what the other tables must contain at that
 /// point.

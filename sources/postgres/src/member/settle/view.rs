@@ -28,7 +28,8 @@ pub(super) struct DatabaseSnapshot {
     /// The covered relations.
     pub(super) relations: Vec<Arc<Layout>>,
     /// Each relation's heap size and total size, in bytes. They are estimates, because relations
-    /// may grow.
+    /// may grow. A relation that the window tracks must be [measured](Self::measure) before it is
+    /// copied.
     pub(super) sizes: BTreeMap<Oid, (u64, u64)>,
     /// The stamps. They are empty if the backup has no hold.
     pub(super) stamps: DatabaseStamps,
@@ -69,7 +70,8 @@ impl DatabaseSnapshot {
                 None => Ok((schema, DatabaseStamps::default())),
             }
         };
-        let (relations, (schema, stamps)) = try_join!(catalog::read(&session), others)?;
+        let relations = catalog::read_measuring(&session, |it| !settling.window.tracks(it));
+        let (relations, (schema, stamps)) = try_join!(relations, others)?;
         let mut sizes = BTreeMap::new();
         let covered = settling.covered(&relations);
         let detached = relations.iter().map(|facts| &facts.layout);
@@ -155,6 +157,18 @@ pub(super) async fn oldest_running(session: &Session) -> Result<u32, Fault> {
 }
 
 impl DatabaseSnapshot {
+    /// Updates the sizes of relations.
+    pub(super) async fn measure(
+        &mut self,
+        session: &Session,
+        relations: &BTreeSet<Oid>,
+    ) -> Result<(), Fault> {
+        let relations: Vec<Oid> = relations.iter().copied().collect();
+        self.sizes
+            .extend(catalog::sizes(session, &relations).await?);
+        Ok(())
+    }
+
     /// Returns the size of a relation's heap and TOAST data, in bytes.
     pub(super) fn total_bytes(&self, layout: &Layout) -> u64 {
         let known = self.sizes.get(&layout.oid);

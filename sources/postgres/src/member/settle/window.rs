@@ -77,6 +77,11 @@ impl Window {
         Ok(window)
     }
 
+    /// Whether a relation is backed up by its changes, unless they turn out to be incomplete.
+    pub(super) fn tracks(&self, layout: &Layout) -> bool {
+        layout.is_published() && self.planned.contains_key(&layout.oid)
+    }
+
     fn add(&mut self, layout: Layout, standing: RelationStamp) {
         self.known.insert(layout.oid);
         if !layout.is_published() {
