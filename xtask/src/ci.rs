@@ -64,7 +64,6 @@ fn checks(steps: &mut Steps, root: &Path) -> Result<()> {
     steps.run("documents' commands", || {
         tidy::run(&tidy::TidyArguments::commands_only())
     })?;
-    steps.run("packages", package::run_for_ci)?;
     steps.run("servers", || servers::install(root))?;
     steps.run("tests", || tests(root))?;
     steps.command(
@@ -138,6 +137,7 @@ fn whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
 
 fn long_checks(steps: &mut Steps, root: &Path) -> Result<()> {
     steps.command("build and clippy", root, BUILD)?;
+    steps.run("packages", package::run_for_ci)?;
     steps.run("servers", || servers::install(root))?;
     // Without nextest, CI leaves out no test.
     if has_nextest(root) {

@@ -185,7 +185,7 @@ pub(crate) fn run(arguments: &PackageArguments) -> Result<()> {
     Ok(())
 }
 
-/// Runs the quick CI check, which packages, unpacks and runs the program that CI has already built.
+/// Packages, unpacks and runs the program that the long checks have already built.
 pub(crate) fn run_for_ci() -> Result<()> {
     let program = tree::target_directory().join("debug/holdfast");
     let release = Release::new(tree::target_directory().join("package-of-ci"), &program)?;
