@@ -4,7 +4,7 @@ use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context};
 use holdfast_collection::StoreProvider;
 use holdfast_env::Env;
 use holdfast_keys::KeyService;
-use holdfast_types::{ErrorCode, Fault, Party};
+use holdfast_types::{ErrorCode, Fault, Opaque, Party};
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -39,8 +39,8 @@ pub(crate) struct Core {
     pub(crate) keys: KeyService,
     pub(crate) ids: JobIds,
     pub(crate) current_term: CurrentTerm,
-    pub(crate) peers: Peers,
-    pub(crate) access: Access,
+    pub(crate) peers: Opaque<Peers>,
+    pub(crate) access: Opaque<Access>,
     /// Cancelled when the node shuts down.
     pub(crate) closing: CancellationToken,
 }

@@ -5,7 +5,9 @@
 
 use holdfast_ledger::Ledger;
 use holdfast_proto::{CheckReport, HoldAnswer, v1};
-use holdfast_types::{HoldId, Incarnation, JobId, Locality, MemberName, Position, WorkerId};
+use holdfast_types::{
+    HoldId, Incarnation, JobId, Locality, MemberName, Opaque, Position, WorkerId,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
@@ -167,7 +169,7 @@ pub(crate) struct TermHandle {
 
 /// Holds the leader term while this node leads.
 #[derive(Debug, Default)]
-pub(crate) struct CurrentTerm(RwLock<Option<TermHandle>>);
+pub(crate) struct CurrentTerm(Opaque<RwLock<Option<TermHandle>>>);
 
 impl CurrentTerm {
     /// Returns the current term, if this node leads and has started it.

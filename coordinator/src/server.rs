@@ -7,7 +7,7 @@ use holdfast_keys::KeyService;
 use holdfast_ledger::Ledger;
 use holdfast_proto::{DESCRIPTORS, NodesOnly, Peer, fault_to_status, incoming};
 use holdfast_raft::{KeyCheck, Participation, RaftNode};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Opaque};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use tonic_health::server::HealthReporter;
 use crate::access::HostShares;
 use crate::access::{self, Access};
 use crate::actors::leader::Leader;
-use crate::api::{ControlService, Coordinator, Peers, init_cluster, watch_peers};
+use crate::api::{ControlService, Coordinator, init_cluster, watch_peers};
 use crate::config::{Bootstrap, CoordinatorConfig};
 use crate::core::Core;
 use crate::job_ids::JobIds;
@@ -90,8 +90,8 @@ impl Coordinator {
             replica: Replica::new(node, env.clone(), config.raft.election_min),
             ids: JobIds::new(config.raft.node),
             current_term: CurrentTerm::default(),
-            peers: Peers::default(),
-            access: Access::new(&address, required_before),
+            peers: Opaque::default(),
+            access: Opaque::new(Access::new(&address, required_before)),
             closing: CancellationToken::new(),
             keys: KeyService::new(env.clone()),
             config,

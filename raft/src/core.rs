@@ -232,12 +232,14 @@ impl Core {
     }
 
     /// Waits until this node has applied up to an index.
-    pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), Fault> {
-        let mut applied = self.applied.clone();
-        match applied.wait_for(|applied| *applied >= index).await {
-            Ok(_) => Ok(()),
-            Err(_) => Err(self.stopped()),
-        }
+    pub(crate) fn wait_applied(&self, index: u64) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            let mut applied = self.applied.clone();
+            match applied.wait_for(|applied| *applied >= index).await {
+                Ok(_) => Ok(()),
+                Err(_) => Err(self.stopped()),
+            }
+        })
     }
 
     /// Sends a request to the leader.

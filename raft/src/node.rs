@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_env::Env;
 use holdfast_ledger::LogPosition;
-use holdfast_types::{ClusterId, Digest, ErrorCode, Fault, NodeId, Timestamp};
+use holdfast_types::{ClusterId, Digest, ErrorCode, Fault, NodeId, Opaque, Timestamp};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, Raft};
 use std::collections::BTreeMap;
@@ -32,15 +32,15 @@ use crate::wire::{MemberChange, NodeReport};
 /// A node runs until [`Node::shutdown`] or until the runtime ends. Dropping the handles does not
 /// stop it.
 pub struct Node<S: StateMachine> {
-    core: Arc<Core>,
-    machine: Arc<SharedMachine<S>>,
+    core: Opaque<Arc<Core>>,
+    machine: Opaque<Arc<SharedMachine<S>>>,
 }
 
 impl<S: StateMachine> Clone for Node<S> {
     fn clone(&self) -> Self {
         Self {
-            core: Arc::clone(&self.core),
-            machine: Arc::clone(&self.machine),
+            core: self.core.clone(),
+            machine: self.machine.clone(),
         }
     }
 }
@@ -78,7 +78,10 @@ impl<S: StateMachine> Node<S> {
         let machine = Arc::new(SharedMachine::new(observer));
         let erased: Arc<dyn Machine> = Arc::clone(&machine) as Arc<dyn Machine>;
         let core = start::start(config, env, erased).await?;
-        Ok(Self { core, machine })
+        Ok(Self {
+            core: Opaque::new(core),
+            machine: Opaque::new(machine),
+        })
     }
 
     /// Initialises a cluster with these members. Call it once, on one of them; the others only need

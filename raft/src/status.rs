@@ -101,50 +101,52 @@ impl Core {
         })
     }
 
-    pub(crate) async fn status(&self) -> RaftStatus {
-        let machine = Arc::clone(&self.machine);
-        let (applied, digest) = self.env.blocking(move || machine.digest()).await;
-        let metrics = self.metrics();
-        let leadership = leadership_of(&metrics);
-        let is_leader = metrics.state == ServerState::Leader;
-        let members = self
-            .members()
-            .into_iter()
-            .map(|member| {
-                let matched = if is_leader && member.node == self.config.node {
-                    metrics.last_log_index
-                } else {
-                    metrics
-                        .replication
-                        .as_ref()
-                        .and_then(|matching| matching.get(&member.node.0).copied().flatten())
-                        .map(|id| id.index)
-                };
-                MemberStatus {
-                    node: member.node,
-                    address: member.address,
-                    is_voter: member.is_voter,
-                    matched,
-                }
-            })
-            .collect();
-        RaftStatus {
-            node: self.config.node,
-            cluster: self.identity.cluster(),
-            term: metrics.current_term,
-            leader: leadership.leader,
-            is_leader: leadership.is_self,
-            participation: self.participation.borrow().clone(),
-            is_catching_up: self.is_catching_up(),
-            last_log: metrics.last_log_index,
-            committed: metrics.local_committed.as_ref().map(position_of),
-            applied,
-            digest,
-            snapshot: metrics.snapshot.as_ref().map(position_of),
-            purged: metrics.purged.as_ref().map(position_of),
-            quorum_acked_ago: metrics.last_quorum_acked.map(|acked| acked.elapsed()),
-            storage_full: self.room.is_short(),
-            members,
-        }
+    pub(crate) fn status(&self) -> BoxFuture<'_, RaftStatus> {
+        Box::pin(async move {
+            let machine = Arc::clone(&self.machine);
+            let (applied, digest) = self.env.blocking(move || machine.digest()).await;
+            let metrics = self.metrics();
+            let leadership = leadership_of(&metrics);
+            let is_leader = metrics.state == ServerState::Leader;
+            let members = self
+                .members()
+                .into_iter()
+                .map(|member| {
+                    let matched = if is_leader && member.node == self.config.node {
+                        metrics.last_log_index
+                    } else {
+                        metrics
+                            .replication
+                            .as_ref()
+                            .and_then(|matching| matching.get(&member.node.0).copied().flatten())
+                            .map(|id| id.index)
+                    };
+                    MemberStatus {
+                        node: member.node,
+                        address: member.address,
+                        is_voter: member.is_voter,
+                        matched,
+                    }
+                })
+                .collect();
+            RaftStatus {
+                node: self.config.node,
+                cluster: self.identity.cluster(),
+                term: metrics.current_term,
+                leader: leadership.leader,
+                is_leader: leadership.is_self,
+                participation: self.participation.borrow().clone(),
+                is_catching_up: self.is_catching_up(),
+                last_log: metrics.last_log_index,
+                committed: metrics.local_committed.as_ref().map(position_of),
+                applied,
+                digest,
+                snapshot: metrics.snapshot.as_ref().map(position_of),
+                purged: metrics.purged.as_ref().map(position_of),
+                quorum_acked_ago: metrics.last_quorum_acked.map(|acked| acked.elapsed()),
+                storage_full: self.room.is_short(),
+                members,
+            }
+        })
     }
 }

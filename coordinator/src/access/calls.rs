@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use holdfast_client::{ControlApi, JobStream};
 use holdfast_ledger::Principal;
 use holdfast_proto::v1;
@@ -499,7 +500,7 @@ impl Guard {
     async fn submit(
         &self,
         rule: Rule,
-        work: impl Future<Output = Result<v1::SubmitJobResponse, Fault>>,
+        work: BoxFuture<'_, Result<v1::SubmitJobResponse, Fault>>,
     ) -> Result<v1::SubmitJobResponse, Fault> {
         let (answer, rights) = self.run_for(rule, work).await?;
         self.check_repeated(&rights, answer.job, answer.existed)
@@ -531,10 +532,10 @@ impl Guard {
     }
 
     /// Runs a change that no command carries, and proposes its audit entry before it answers.
-    async fn outside_ledger<T>(
+    async fn outside_ledger<T: Send>(
         &self,
         rule: Rule,
-        work: impl Future<Output = Result<T, Fault>>,
+        work: BoxFuture<'_, Result<T, Fault>>,
     ) -> Result<T, Fault> {
         let answer = self.run(rule, work).await?;
         audit::flush_now(self.inner.core()).await;

@@ -1,5 +1,6 @@
 //! Checks a call's rule, runs the call, and records it.
 
+use futures::future::BoxFuture;
 use holdfast_ledger::{AuditEntry, AuditResult};
 use holdfast_types::{ErrorCode, Fault};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,59 +42,77 @@ impl Guard {
     }
 
     /// Runs `work` if the rule admits the caller.
-    pub(super) async fn run<T>(
+    pub(super) async fn run<T: Send>(
         &self,
         rule: Rule,
-        work: impl Future<Output = Result<T, Fault>>,
+        work: BoxFuture<'_, Result<T, Fault>>,
     ) -> Result<T, Fault> {
         self.run_for(rule, work).await.map(|(answer, _)| answer)
     }
 
     /// Like [`Self::run`], and also returns the rights to filter the answer by.
-    pub(super) async fn run_for<T>(
+    pub(super) async fn run_for<T: Send>(
         &self,
         rule: Rule,
-        work: impl Future<Output = Result<T, Fault>>,
+        work: BoxFuture<'_, Result<T, Fault>>,
     ) -> Result<(T, Rights), Fault> {
-        let (core, session) = (self.core(), lock(&self.session).clone());
-        let rights = self.admit(&session, &rule).await?;
-        if !self.is_passed_on {
-            audit::note_use(core, &session.subject);
-            if session.subject.is_anonymous() {
-                let now = core.env.clock.now();
-                lock(&core.access.anonymous).note(&session, rule.action, now);
-            }
-        }
-        // The SQL port has a span of its own.
-        let span = match rule.is_change && session.interface == "grpc" {
-            true => {
-                let user = Some(rights.principal.to_string()).filter(|name| !name.is_empty());
-                tracing::info_span!("request", by = %session.address, user)
-            }
-            false => tracing::Span::none(),
+        let mut answer = None;
+        let work = async {
+            answer = Some(work.await?);
+            Ok(())
         };
-        let call = Arc::new(Call {
-            entry: rule.is_change.then(|| rule.entry(core, &session)),
-            session,
-            rights,
-            is_recorded: AtomicBool::new(false),
-        });
-        let mut record = Record {
-            guard: self,
-            call: &call,
-            result: Err(ErrorCode::Unknown),
-        };
-        let mut answer = CALL.scope(Arc::clone(&call), work.instrument(span)).await;
-        if answer.is_ok() && call.rights.by_default && !rule.is_change {
-            // This coordinator may have learnt only now that authentication is required.
-            answer = self.check(&call.session, &rule).and(answer);
-        }
-        record.result = answer.as_ref().map(drop).map_err(|fault| fault.code);
-        drop(record);
-        match answer {
-            Ok(answer) => Ok((answer, call.rights.clone())),
-            Err(fault) => Err(self.failed(&call.session, &rule, fault)),
-        }
+        let rights = self.supervise(rule, Box::pin(work)).await?;
+        Ok((answer.expect("the work has succeeded"), rights))
+    }
+
+    /// Admits, runs and records a call. It knows nothing of the answer's type and boxes its future,
+    /// so that it is compiled once and not for each call.
+    fn supervise<'a>(
+        &'a self,
+        rule: Rule,
+        work: BoxFuture<'a, Result<(), Fault>>,
+    ) -> BoxFuture<'a, Result<Rights, Fault>> {
+        Box::pin(async move {
+            let (core, session) = (self.core(), lock(&self.session).clone());
+            let rights = self.admit(&session, &rule).await?;
+            if !self.is_passed_on {
+                audit::note_use(core, &session.subject);
+                if session.subject.is_anonymous() {
+                    let now = core.env.clock.now();
+                    lock(&core.access.anonymous).note(&session, rule.action, now);
+                }
+            }
+            // The SQL port has a span of its own.
+            let span = match rule.is_change && session.interface == "grpc" {
+                true => {
+                    let user = Some(rights.principal.to_string()).filter(|name| !name.is_empty());
+                    tracing::info_span!("request", by = %session.address, user)
+                }
+                false => tracing::Span::none(),
+            };
+            let call = Arc::new(Call {
+                entry: rule.is_change.then(|| rule.entry(core, &session)),
+                session,
+                rights,
+                is_recorded: AtomicBool::new(false),
+            });
+            let mut record = Record {
+                guard: self,
+                call: &call,
+                result: Err(ErrorCode::Unknown),
+            };
+            let mut answer = CALL.scope(Arc::clone(&call), work.instrument(span)).await;
+            if answer.is_ok() && call.rights.by_default && !rule.is_change {
+                // This coordinator may have learnt only now that authentication is required.
+                answer = self.check(&call.session, &rule).map(drop);
+            }
+            record.result = answer.as_ref().copied().map_err(|fault| fault.code);
+            drop(record);
+            match answer {
+                Ok(()) => Ok(call.rights.clone()),
+                Err(fault) => Err(self.failed(&call.session, &rule, fault)),
+            }
+        })
     }
 
     /// Returns the caller's rights if they satisfy the rule.

@@ -28,7 +28,7 @@ const FRESH_WAIT: Duration = Duration::from_secs(2);
 pub struct Coordinator {
     core: Arc<Core>,
     /// The channel to the leader. `None` in the instance that serves already forwarded requests.
-    leader: Option<Arc<LeaderChannel>>,
+    leader: Option<LeaderChannel>,
 }
 
 impl fmt::Debug for Coordinator {
@@ -43,7 +43,7 @@ impl fmt::Debug for Coordinator {
 impl Coordinator {
     /// The API of a node.
     pub(crate) fn new(core: Arc<Core>) -> Self {
-        let leader = Some(Arc::default());
+        let leader = Some(LeaderChannel::default());
         Self { core, leader }
     }
 

@@ -8,6 +8,7 @@ use holdfast_types::{ErrorCode, Fault};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use super::Coordinator;
@@ -37,11 +38,16 @@ impl RequestLimiter {
     }
 
     /// Lets a request in, or refuses it. Strangers are refused before they take up room.
-    pub(super) async fn enter<T: Sync>(
-        &self,
-        request: &Request<T>,
-    ) -> Result<RequestPermit, Status> {
-        let api = login::of_request(&self.api, &Peer::of(request), request.metadata()).await;
+    pub(super) fn enter<'a, T>(
+        &'a self,
+        request: &'a Request<T>,
+    ) -> BoxFuture<'a, Result<RequestPermit, Status>> {
+        Box::pin(self.admit(Peer::of(request), request.metadata()))
+    }
+
+    /// The part of [`Self::enter`] that is compiled once, and not for each type of request.
+    async fn admit(&self, peer: Peer, metadata: &MetadataMap) -> Result<RequestPermit, Status> {
+        let api = login::of_request(&self.api, &peer, metadata).await;
         let api = api.map_err(|fault| fault_to_status(&fault))?;
         let permit = Arc::clone(&self.room).try_acquire_owned().map_err(|_| {
             fault_to_status(

@@ -4,7 +4,7 @@
 use holdfast_env::Env;
 use holdfast_proto::v1::control_client::ControlClient;
 use holdfast_proto::{CallKind, ChannelOptions, MAX_MESSAGE_SIZE, channel, status_to_fault};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Opaque};
 use std::fmt::Debug;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,8 +26,8 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(55);
 
 /// The cached gRPC channel to the leader.
-#[derive(Debug, Default)]
-pub(crate) struct LeaderChannel(Mutex<Option<(String, Channel)>>);
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LeaderChannel(Opaque<Mutex<Option<(String, Channel)>>>);
 
 impl LeaderChannel {
     /// Forwards a request to the leader, if that is another reachable node. Returns `None` if this
