@@ -177,10 +177,11 @@ async fn serve(context: &Context, role: MemberRole) -> Result<Exit, Fault> {
         metrics_address: None,
         http_address: None,
     };
+    let interrupted = roles::interrupted();
     context.output.item(&view, || {
         format!("mvcc member listens on {}", member.address())
     });
-    roles::interrupted().await;
+    interrupted.await;
     member.shutdown().await;
     Ok(Exit::Ok)
 }

@@ -54,9 +54,10 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
         metrics_address: (running.metrics.as_ref()).map(|metrics| metrics.address().to_owned()),
         http_address: (running.console.as_ref()).map(|console| console.address().to_owned()),
     };
+    let interrupted = roles::interrupted();
     context.output.item(&view, || running.text());
     notify_systemd_ready();
-    let ended = running.wait_for_shutdown().await;
+    let ended = running.wait_for_shutdown(interrupted).await;
     running.stop().await;
     ended.map(|()| Exit::Ok)
 }
@@ -340,7 +341,7 @@ impl RunningRoles {
     }
 
     /// Waits for a signal, or for the worker's dismissal or the coordinator's removal or failure.
-    async fn wait_for_shutdown(&self) -> Result<(), Fault> {
+    async fn wait_for_shutdown(&self, interrupted: impl Future<Output = ()>) -> Result<(), Fault> {
         let dismissed = async {
             match &self.worker {
                 Some(worker) => worker.ended().await,
@@ -355,7 +356,7 @@ impl RunningRoles {
         };
         tokio::select! {
             biased;
-            () = roles::interrupted() => Ok(()),
+            () = interrupted => Ok(()),
             ended = dismissed => ended,
             fault = ended => Err(fault),
         }

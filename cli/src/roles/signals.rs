@@ -2,19 +2,27 @@
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Waits for SIGTERM or Ctrl-C. If one handler cannot be installed, the other still works.
-pub(crate) async fn interrupted() {
-    let terminated = async {
-        match signal(SignalKind::terminate()) {
-            Ok(mut signal) => {
-                signal.recv().await;
-            }
+/// Catches SIGTERM and Ctrl-C from now on, and returns a future that waits for either. A service
+/// calls this before it reports that it is ready, or a prompt signal would kill it.
+pub(crate) fn interrupted() -> impl Future<Output = ()> {
+    let terminate = catch(SignalKind::terminate());
+    let interrupt = catch(SignalKind::interrupt());
+    async {
+        tokio::select! {
+            biased;
+            () = terminate => {}
+            () = interrupt => {}
+        }
+    }
+}
+
+/// Installs a handler. If that fails, the signal keeps its default action.
+fn catch(kind: SignalKind) -> impl Future<Output = ()> {
+    let installed = signal(kind);
+    async {
+        match installed {
+            Ok(mut signal) => signal.recv().await.unwrap_or_default(),
             Err(_) => std::future::pending().await,
         }
-    };
-    tokio::select! {
-        biased;
-        () = terminated => {}
-        _ = tokio::signal::ctrl_c() => {}
     }
 }
