@@ -14,9 +14,11 @@ type Labels = Vec<(&'static str, String)>;
 
 /// The data for one scrape.
 #[derive(Debug, Default)]
-pub(crate) struct ScrapeData {
-    pub(crate) health: Health,
-    pub(crate) now: Timestamp,
+pub struct ScrapeData {
+    /// What the coordinator answered.
+    pub health: Health,
+    /// The time of the scrape.
+    pub now: Timestamp,
 }
 
 /// Collects metrics by name.
@@ -43,7 +45,10 @@ fn flag(value: bool) -> f64 {
 
 impl ScrapeData {
     /// Renders the metrics as OpenMetrics text.
-    pub(crate) fn text(&self) -> Result<String, fmt::Error> {
+    ///
+    /// # Errors
+    /// If the encoder rejects a metric.
+    pub fn text(&self) -> Result<String, fmt::Error> {
         let mut page = Page::default();
         self.cluster(&mut page);
         self.coordinators(&mut page);

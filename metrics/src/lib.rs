@@ -5,8 +5,7 @@
 //! cluster's replicated state and survive the loss of the scraped node.
 
 mod exposition;
-#[cfg(test)]
-mod packaging_tests;
 mod server;
 
+pub use exposition::ScrapeData;
 pub use server::MetricsServer;

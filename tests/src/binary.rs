@@ -1,27 +1,37 @@
-//! Locates the binary under test.
+//! Locates the binary under test and the files around it.
 
-use std::path::PathBuf;
+use holdfast_postgres_testing::local_binaries;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
-/// Returns the `holdfast` binary: `HOLDFAST_BIN` if set, otherwise the one that cargo built next to
-/// this test.
+/// Returns the `holdfast` binary: `HOLDFAST_BIN` if set, otherwise the one that cargo has built for
+/// this test. The end-to-end tests are targets of `holdfast-cli`, so that one is never stale.
 ///
 /// # Panics
-/// If it is missing. That fails the test instead of skipping it.
+/// If cargo did not start this test.
 #[must_use]
 pub fn holdfast_binary() -> PathBuf {
-    if let Some(path) = std::env::var_os("HOLDFAST_BIN") {
-        return PathBuf::from(path);
-    }
-    let test = std::env::current_exe().expect("the path of this test");
-    let profile = test
-        .ancestors()
-        .nth(2)
-        .expect("target/<profile>/deps/<test>");
-    let binary = profile.join("holdfast");
-    assert!(
-        binary.exists(),
-        "{} does not exist: run `cargo build -p holdfast-cli` first, or `cargo xtask ci`, which does",
-        binary.display()
-    );
-    binary
+    ["HOLDFAST_BIN", "CARGO_BIN_EXE_holdfast"]
+        .into_iter()
+        .find_map(std::env::var_os)
+        .expect("run this test with cargo, or name the binary in HOLDFAST_BIN")
+        .into()
+}
+
+/// Returns the `PATH` for the binary. It starts with the test servers' programs, so that the binary
+/// finds their `pg_dump` wherever they are installed.
+///
+/// # Panics
+/// If their directory has a colon in its name.
+#[must_use]
+pub fn search_path() -> OsString {
+    let inherited = std::env::var_os("PATH").unwrap_or_default();
+    let directories = std::iter::once(local_binaries()).chain(std::env::split_paths(&inherited));
+    std::env::join_paths(directories).expect("a directory without a colon")
+}
+
+/// Returns the location of a path that is relative to the root of the workspace.
+#[must_use]
+pub fn workspace_path(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }

@@ -1,18 +1,21 @@
 //! End-to-end tests that run and kill real `holdfast` processes on loopback.
 //!
-//! This library is the harness. The tests are in `tests/tests/`, one file per scenario.
+//! This library is the harness. The tests are in `tests/smoke/` and `tests/end_to_end/`, one file
+//! per scenario.
 
 mod binary;
 mod cluster;
 mod data;
+mod one_shot;
 mod process;
 mod scrape;
 mod servers;
 mod small_disk;
 
-pub use binary::holdfast_binary;
+pub use binary::{holdfast_binary, search_path, workspace_path};
 pub use cluster::{Cluster, Shape, eventually, within};
 pub use data::{Accounts, Writers, create_database, databases};
+pub use one_shot::{TestDirectory, backup_line};
 pub use process::{Output, Process, run, run_with, type_line};
 pub use scrape::scrape;
 pub use servers::{

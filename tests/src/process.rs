@@ -1,12 +1,13 @@
 //! Starts, monitors and kills child processes.
 
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::binary::holdfast_binary;
+use crate::binary::{holdfast_binary, search_path};
 
 /// The result of a completed command.
 #[derive(Debug)]
@@ -20,6 +21,15 @@ pub struct Output {
 }
 
 impl Output {
+    /// Asserts that the command succeeded.
+    ///
+    /// # Panics
+    /// With its output, if it did not.
+    #[track_caller]
+    pub fn assert_ok(&self) {
+        assert_eq!(self.code, 0, "{}\n{}", self.stdout, self.stderr);
+    }
+
     /// Parses stdout as JSON.
     ///
     /// # Panics
@@ -49,6 +59,7 @@ pub fn run_with(arguments: &[&str], input: &str) -> Output {
     let mut child = Command::new(holdfast_binary())
         .args(arguments)
         .env("HOLDFAST_PROFILE", "")
+        .env("PATH", search_path())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -81,6 +92,7 @@ pub fn type_line(directory: &Path, line: &str) -> Output {
         .env("HOLDFAST_BIN", holdfast_binary())
         .env("HOLDFAST_COORDINATOR", "")
         .env("HOME", directory)
+        .env("PATH", search_path())
         .env("XDG_STATE_HOME", directory.join("state"))
         .env_remove("XDG_CONFIG_HOME")
         .env_remove("HOLDFAST_PROFILE")
@@ -159,6 +171,7 @@ impl Process {
         let child = Command::new(&self.binary)
             .args(&self.arguments)
             .env("HOLDFAST_LOG", "info")
+            .env("PATH", search_path())
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle of the log"))
             .stderr(log)
@@ -212,10 +225,13 @@ impl Process {
     /// Suspends (SIGSTOP) or resumes (SIGCONT) the process. Does nothing if it has exited.
     pub fn freeze(&self, is_frozen: bool) {
         if let Some(child) = &self.child {
-            let signal = if is_frozen { "-STOP" } else { "-CONT" };
-            let pid = child.id().to_string();
+            let signal = if is_frozen {
+                Signal::STOP
+            } else {
+                Signal::CONT
+            };
             // An error means that it has already exited.
-            let _ = Command::new("kill").args([signal, &pid]).status();
+            let _ = kill_process(Pid::from_child(child), signal);
         }
     }
 
@@ -227,12 +243,8 @@ impl Process {
         let Some(mut child) = self.child.take() else {
             return 0;
         };
-        let pid = child.id().to_string();
-        let sent = Command::new("kill")
-            .args(["-TERM", &pid])
-            .status()
-            .expect("kill runs");
-        assert!(sent.success(), "{} was gone already", self.name);
+        let sent = kill_process(Pid::from_child(&child), Signal::TERM);
+        assert!(sent.is_ok(), "{} was gone already", self.name);
         let until = Instant::now() + deadline;
         while Instant::now() < until {
             if let Some(status) = child.try_wait().expect("a child can be asked") {

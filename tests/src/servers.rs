@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Env;
-use holdfast_postgres_testing::{Options, Server};
+use holdfast_postgres_testing::{Options, Server, local_binaries};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub async fn register_servers(cluster: &Cluster, source: &str, servers: &[(&str,
 }
 
 fn pgbench(server: &Server, arguments: &[&str], database: &str) -> Command {
-    let mut command = Command::new("/usr/lib/postgresql/15/bin/pgbench");
+    let mut command = Command::new(local_binaries().join("pgbench"));
     command
         .args(["-h", "127.0.0.1", "-U", "postgres", "-p"])
         .arg(server.port().to_string())
@@ -52,7 +52,7 @@ pub fn make_bank(server: &Server, database: &str, scale: u32) {
     let scale = scale.to_string();
     let arguments = ["-i", "-q", "--foreign-keys", "-s", &scale];
     let status = pgbench(server, &arguments, database).status();
-    let status = status.expect("pgbench starts: run `apt-get install postgresql-15`");
+    let status = status.expect("pgbench starts");
     assert!(status.success(), "pgbench -i failed");
     // For a table without a key, a layer has only the final state and no intermediate commits.
     server.psql(

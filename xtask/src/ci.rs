@@ -1,36 +1,43 @@
-//! `cargo xtask ci`, the CI run. It runs fast checks first, then tests, then the simulator and the
-//! end-to-end tests. It stops at the first failing step, and finally prints each step's duration.
+//! `cargo xtask ci`, the gate. It runs README's test command, the lints, the suites that need more
+//! servers, and then the simulator and the end-to-end tests, all from one build. It stops at the
+//! first failing step, and finally prints each step's duration.
 //!
 //! It must take less than 55 minutes from a clean clone on two slow cores. `--long` runs the checks
 //! that do not fit.
 
+use crate::package::output;
 use crate::step::{Steps, execute, execute_built, succeeds};
-use crate::{Result, ledger_fuzz, package, servers, tidy, tree};
+use crate::suites::{self, END_TO_END, Length};
+use crate::tree::{self, Tree};
+use crate::{Result, ledger_fuzz, package, servers, test, tidy};
+use cargo_metadata::Message;
 use clap::Args;
 use std::path::Path;
+use std::process::Command;
 
 /// Selects which parts of CI run.
 #[derive(Debug, Args)]
 pub(crate) struct CiArguments {
-    /// Skip the simulator, the end-to-end tests and the demo
+    /// Skip the ledger fuzzer, the simulator, the end-to-end suite and the demo
     #[arg(long)]
     quick: bool,
     /// Run only the long checks that CI leaves out
     #[arg(long, conflicts_with = "quick")]
     long: bool,
+    /// Skip `cargo xtask test`, which has just passed
+    #[arg(long)]
+    tested: bool,
 }
 
-/// The simulator seeds that a change must pass, in addition to those in `sim/regressions.txt`.
-const SEEDS: &str = "41..=50";
+/// The simulator seeds that a change must pass, in addition to those in `sim/regressions.txt` and
+/// `sim/tests/seeds.rs`.
+const SEEDS: &str = "45..=50";
 /// The simulator seeds of the long checks.
 const LONG_SEEDS: &str = "51..=100";
 /// The number of the ledger fuzzer's steps.
 const FUZZ_STEPS: u64 = 300_000;
 /// The number of the ledger fuzzer's steps in the long checks.
 const LONG_FUZZ_STEPS: u64 = 1_500_000;
-/// Builds with every feature that the tests need, so that nothing is compiled twice.
-const BUILD: &str =
-    "cargo build --locked --workspace --all-targets --features holdfast-keys/pkcs11";
 /// The number of seeds that run in parallel, one per core of a small machine.
 const JOBS: u32 = 2;
 /// The seed that is run twice and compared line by line.
@@ -40,76 +47,60 @@ const META_SEED: u32 = 1;
 pub(crate) fn run(arguments: &CiArguments) -> Result<()> {
     let root = tree::root();
     let mut steps = Steps::default();
-    let result = match (arguments.long, arguments.quick) {
-        (true, _) => long_checks(&mut steps, &root),
-        (false, true) => checks(&mut steps, &root),
-        (false, false) => checks(&mut steps, &root).and_then(|()| whole_system(&mut steps, &root)),
+    let result = if arguments.long {
+        run_long_checks(&mut steps, &root)
+    } else {
+        run_gate(&mut steps, &root, arguments)
     };
     println!("\n{}", steps.table());
     result?;
+    let is_root = succeeds(&root, "test -w /");
+    if !is_root && !arguments.quick && !arguments.long {
+        println!("Left out: the tests of full disks, which need root to mount file systems.");
+    }
     println!("ci: ok");
     Ok(())
 }
 
-fn checks(steps: &mut Steps, root: &Path) -> Result<()> {
+fn run_gate(steps: &mut Steps, root: &Path, arguments: &CiArguments) -> Result<()> {
     steps.command("format", root, "cargo fmt --all --check")?;
     steps.run(
         "tidy",
         || tidy::run(&tidy::TidyArguments::before_building()),
     )?;
-    if succeeds(root, "cargo deny --version") {
-        steps.command("deny", root, "cargo deny --locked check")?;
+    if !arguments.tested {
+        test::run_steps(steps)?;
     }
-    steps.command("build and clippy", root, BUILD)?;
+    let tree = Tree::read()?;
+    let suites = suites::find(&tree.metadata).into_iter();
+    let suites: Vec<&str> = suites.map(|suite| suite.name.as_str()).collect();
+    lint(steps, root, &suites)?;
+    steps.run("servers", || servers::install(root))?;
+    let of_crates = suites::select(suites.into_iter().filter(|name| *name != END_TO_END));
+    steps.run("suites", || suites::run(root, &of_crates, Length::Short))?;
+    if arguments.quick {
+        return Ok(());
+    }
+    check_whole_system(steps, root)
+}
+
+fn lint(steps: &mut Steps, root: &Path, suites: &[&str]) -> Result<()> {
     steps.run("documents' commands", || {
         tidy::run(&tidy::TidyArguments::commands_only())
     })?;
-    steps.run("servers", || servers::install(root))?;
-    steps.run("tests", || tests(root))?;
-    steps.command(
-        "doctests and docs",
-        root,
-        "cargo test --locked --workspace --features holdfast-keys/pkcs11 --doc --quiet",
-    )
-}
-
-/// Runs the unit tests, property tests and conformance suites. The end-to-end crate has its own
-/// step.
-fn tests(root: &Path) -> Result<()> {
-    match has_nextest(root) {
-        true => nextest(root, "-E !package(holdfast-tests)"),
-        false => execute(
-            root,
-            "cargo test --locked --workspace --features holdfast-keys/pkcs11 --exclude holdfast-tests --lib --bins --tests",
-        ),
+    if succeeds(root, "cargo deny --version") {
+        steps.command("deny", root, "cargo deny --locked check")?;
     }
-}
-
-fn end_to_end(root: &Path) -> Result<()> {
-    match has_nextest(root) {
-        true => nextest(root, "-E package(holdfast-tests)"),
-        false => execute(
-            root,
-            "cargo test --locked -p holdfast-tests -- --test-threads=2",
-        ),
-    }
-}
-
-fn has_nextest(root: &Path) -> bool {
-    succeeds(root, "cargo nextest --version")
-}
-
-/// Runs the tests that `filter` selects. nextest always covers the whole workspace, so that nothing
-/// is recompiled with other features.
-fn nextest(root: &Path, filter: &str) -> Result<()> {
-    // Tests spend much time waiting for servers and timers.
-    let threads = std::thread::available_parallelism().map_or(2, usize::from) + 1;
-    execute(
-        root,
-        &format!(
-            "cargo nextest run --locked --workspace --features holdfast-keys/pkcs11 --profile ci --test-threads {threads} {filter}"
-        ),
-    )
+    // `--all-targets` omits the suites, and cannot be combined with their names.
+    let suites = suites::select(suites.iter().copied());
+    steps.run("clippy", || {
+        ["--all-targets", &suites].iter().try_for_each(|targets| {
+            execute(
+                root,
+                &format!("cargo clippy --locked {targets} -- -D warnings"),
+            )
+        })
+    })
 }
 
 /// Runs the simulator from the test build. The `sim` profile is faster, but would require another
@@ -123,7 +114,7 @@ fn fuzz_ledger(steps: &mut Steps, count: u64) -> Result<()> {
     steps.run("ledger fuzz", fuzz)
 }
 
-fn whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
+fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     fuzz_ledger(steps, FUZZ_STEPS)?;
     // Check determinism first, because seeds are meaningless without it.
     simulate(steps, root, "sim meta", &format!("meta --seed {META_SEED}"))?;
@@ -131,19 +122,48 @@ fn whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     simulate(steps, root, "sim regressions", &regressions)?;
     let seeds = format!("run --seeds {SEEDS} --jobs {JOBS}");
     simulate(steps, root, "sim seeds", &seeds)?;
-    steps.run("end to end", || end_to_end(root))?;
-    steps.run("demo", || execute_built(root, "holdfast", "demo"))
+    let end_to_end = suites::select([END_TO_END]);
+    steps.run("end to end", || {
+        suites::run(root, &end_to_end, Length::Short)
+    })?;
+    steps.run("demo", || {
+        check_shared_build(root)?;
+        execute(root, "cargo run --locked -- demo")
+    })
 }
 
-fn long_checks(steps: &mut Steps, root: &Path) -> Result<()> {
-    steps.command("build and clippy", root, BUILD)?;
+/// Checks that `cargo run` finds everything compiled by `cargo test`.
+fn check_shared_build(root: &Path) -> Result<()> {
+    let messages = output(
+        Command::new(env!("CARGO"))
+            .args([
+                "build",
+                "--locked",
+                "--bin=holdfast",
+                "--message-format=json",
+            ])
+            .env("CARGO_TARGET_DIR", tree::target_directory())
+            .current_dir(root),
+    )?;
+    for message in Message::parse_stream(messages.as_bytes()) {
+        if let Message::CompilerArtifact(artifact) = message?
+            && !artifact.fresh
+        {
+            return Err(format!(
+                "`cargo run` compiled {} again. If a dev-dependency changes its features, add that to tests/Cargo.toml",
+                artifact.target.name
+            )
+            .into());
+        }
+    }
+    Ok(())
+}
+
+fn run_long_checks(steps: &mut Steps, root: &Path) -> Result<()> {
+    steps.command("build", root, "cargo test --locked --no-run --test *")?;
     steps.run("packages", package::run_for_ci)?;
     steps.run("servers", || servers::install(root))?;
-    // Without nextest, CI leaves out no test.
-    if has_nextest(root) {
-        let filter = "--ignore-default-filter -E !default()";
-        steps.run("long tests", || nextest(root, filter))?;
-    }
+    steps.run("long tests", || suites::run(root, "--test *", Length::Long))?;
     fuzz_ledger(steps, LONG_FUZZ_STEPS)?;
     let scenarios = format!("scenarios --jobs {JOBS}");
     simulate(steps, root, "sim scenarios", &scenarios)?;

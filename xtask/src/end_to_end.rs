@@ -3,20 +3,17 @@
 use std::process::Command;
 
 use crate::package::run_command;
+use crate::suites::END_TO_END;
 use crate::{Result, tree};
 
-/// Runs the tests of one file against the current binary, configured by `variables`.
-pub(crate) fn run(test: &str, variables: &[(&str, String)]) -> Result<()> {
-    let build = "build --locked --package holdfast-cli".to_owned();
-    let test = format!("test --locked --package holdfast-tests --test {test} -- --nocapture");
-    for line in [build, test] {
-        run_command(
-            Command::new(env!("CARGO"))
-                .args(line.split(' '))
-                .envs(variables.iter().cloned())
-                .env("CARGO_TARGET_DIR", tree::target_directory())
-                .current_dir(tree::root()),
-        )?;
-    }
-    Ok(())
+/// Runs the tests of one module, long ones too, configured by `variables`.
+pub(crate) fn run(module: &str, variables: &[(&str, String)]) -> Result<()> {
+    run_command(
+        Command::new(env!("CARGO"))
+            .args(["test", "--locked", "--test", END_TO_END, "--"])
+            .args([&format!("{module}::"), "--include-ignored", "--nocapture"])
+            .envs(variables.iter().cloned())
+            .env("CARGO_TARGET_DIR", tree::target_directory())
+            .current_dir(tree::root()),
+    )
 }

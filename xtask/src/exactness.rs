@@ -2,9 +2,9 @@
 //! reproduce byte for byte. CI runs a few.
 
 use clap::Args;
-use std::path::Path;
 use std::process::{Command, ExitCode};
 
+use crate::suites::END_TO_END;
 use crate::tree;
 
 /// The options of the exactness tests.
@@ -26,61 +26,28 @@ pub(crate) struct ExactnessArguments {
     cluster: bool,
 }
 
-/// The cargo arguments for the in-process test. The next constants are for the instants test and
-/// the cluster test.
-const WITHIN: [&str; 8] = [
-    "test",
-    "--package",
-    "holdfast-postgres",
-    "--test",
-    "exactness",
-    "--",
-    "--nocapture",
-    "random::full_incremental_and_history_are_exact_while_writers_run",
+/// The in-process test and the test of instants, in the suite `postgres`.
+const WITHIN: [&str; 2] = [
+    "exactness::random::full_incremental_and_history_are_exact_while_writers_run",
+    "member_restore::instants::an_instant_is_what_was_or_is_refused_by_name",
 ];
-const INSTANTS: [&str; 8] = [
-    "test",
-    "--package",
-    "holdfast-postgres",
-    "--test",
-    "member_restore",
-    "--",
-    "--nocapture",
-    "instants::an_instant_is_what_was_or_is_refused_by_name",
-];
-const THROUGH: [&str; 8] = [
-    "test",
-    "--package",
-    "holdfast-tests",
-    "--test",
-    "exactness",
-    "--",
-    "--nocapture",
-    "restored_databases_are_the_truth_whatever_is_killed",
-];
+/// The test with a cluster, in the end-to-end suite.
+const THROUGH: [&str; 1] = ["exactness::restored_databases_are_the_truth_whatever_is_killed"];
 
 /// Runs the tests with the given seeds. They print each seed and fail at the first difference. The
-/// server dominates their run time, so they are built as `ci` builds them.
+/// server dominates their run time, so they use the build of `cargo test`.
 pub(crate) fn run(arguments: &ExactnessArguments) -> ExitCode {
-    let root = tree::root();
-    if !arguments.cluster {
-        return match cargo(&root, &WITHIN, arguments) {
-            ExitCode::SUCCESS => cargo(&root, &INSTANTS, arguments),
-            failure => failure,
-        };
-    }
-    let build = ["build", "--locked", "--package", "holdfast-cli"];
-    match cargo(&root, &build, arguments) {
-        ExitCode::SUCCESS => cargo(&root, &THROUGH, arguments),
-        failure => failure,
-    }
-}
-
-fn cargo(root: &Path, line: &[&str], arguments: &ExactnessArguments) -> ExitCode {
+    let (suite, tests) = if arguments.cluster {
+        (END_TO_END, &THROUGH[..])
+    } else {
+        ("postgres", &WITHIN[..])
+    };
     let mut command = Command::new(env!("CARGO"));
     command
-        .args(line)
-        .current_dir(root)
+        .args(["test", "--locked", "--test", suite, "--"])
+        .args(["--nocapture", "--include-ignored", "--test-threads=1"])
+        .args(tests)
+        .current_dir(tree::root())
         .env("CARGO_TARGET_DIR", tree::target_directory())
         .env("HOLDFAST_EXACTNESS_SEEDS", arguments.seeds.to_string())
         .env("HOLDFAST_EXACTNESS_FIRST", arguments.first.to_string());

@@ -5,17 +5,10 @@
 use crate::Result;
 use crate::step::execute;
 
-/// The crates whose tests write fixtures when `HOLDFAST_WRITE_FIXTURES` is set.
-const CRATES: [&str; 3] = ["holdfast-format", "holdfast-ledger", "holdfast-postgres"];
-
-/// Writes the missing fixtures.
+/// Writes the missing fixtures, by running the tests that read them.
 pub(crate) fn run() -> Result<()> {
-    let root = crate::tree::root();
-    for name in CRATES {
-        execute(
-            &root,
-            &format!("env HOLDFAST_WRITE_FIXTURES=1 cargo test --locked -p {name} compat"),
-        )?;
-    }
-    Ok(())
+    execute(
+        &crate::tree::root(),
+        "env HOLDFAST_WRITE_FIXTURES=1 cargo test --locked --quiet --tests compat",
+    )
 }

@@ -5,7 +5,6 @@ use clap::Args;
 use std::path::Path;
 use std::process::{Child, Command};
 
-use crate::step::LINTS;
 use crate::{Result, tree};
 
 /// The options of the ledger fuzzer.
@@ -22,33 +21,20 @@ pub(crate) struct LedgerFuzzArguments {
     jobs: u64,
 }
 
-/// The cargo arguments and environment for building the test.
-#[derive(Debug, Clone, Copy)]
-struct Build {
-    arguments: &'static str,
-    environment: &'static [(&'static str, &'static str)],
-}
-
-/// An optimised build with assertions enabled.
-const FAST: Build = Build {
-    arguments: "test --quiet --locked --profile sim --package holdfast-ledger --test ledger marathon",
-    environment: &[],
-};
-/// The workspace build that CI has already made.
-const AS_BUILT: Build = Build {
-    arguments: "test --quiet --locked --workspace --features holdfast-keys/pkcs11 --test ledger marathon",
-    environment: &LINTS,
-};
+/// The cargo arguments for an optimised build with assertions enabled.
+const FAST: &str =
+    "test --quiet --locked --profile sim --package holdfast-ledger --test ledger marathon";
+/// The cargo arguments for the build that `cargo test` has already made.
+const AS_BUILT: &str = "test --quiet --locked --test ledger marathon";
 
 /// The distance between the first seeds of two processes. It exceeds the number that any process
 /// uses.
 const SEED_STRIDE: u64 = 1_000_000_000;
 
-fn command(root: &Path, build: Build) -> Command {
+fn command(root: &Path, build: &str) -> Command {
     let mut command = Command::new(env!("CARGO"));
     command
-        .args(build.arguments.split(' '))
-        .envs(build.environment.iter().copied())
+        .args(build.split(' '))
         .env("CARGO_TARGET_DIR", tree::target_directory())
         .current_dir(root);
     command
@@ -69,7 +55,7 @@ pub(crate) fn run_for_ci(steps: u64, jobs: u64) -> Result<()> {
     play(AS_BUILT, &arguments)
 }
 
-fn play(build: Build, arguments: &LedgerFuzzArguments) -> Result<()> {
+fn play(build: &str, arguments: &LedgerFuzzArguments) -> Result<()> {
     let root = tree::root();
     if !command(&root, build).arg("--no-run").status()?.success() {
         return Err("the ledger's tests cannot be built".into());

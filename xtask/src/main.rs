@@ -7,9 +7,12 @@ mod exactness;
 mod fixtures;
 mod ledger_fuzz;
 mod package;
+mod postgres;
 mod servers;
 mod sim;
 mod step;
+mod suites;
+mod test;
 mod tidy;
 mod tree;
 mod upgrade;
@@ -28,7 +31,9 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Run every check that a change must pass, fastest first
+    /// Run the tests that need only PostgreSQL, which is fetched if it is missing; needs no root
+    Test,
+    /// Run every check that a change must pass
     Ci(ci::CiArguments),
     /// Check the project's conventions: dependency edges, file length, names, documents, licences
     Tidy(tidy::TidyArguments),
@@ -56,6 +61,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> ExitCode {
     let result = match Arguments::parse().task {
+        Task::Test => test::run(),
         Task::Ci(arguments) => ci::run(&arguments),
         Task::Tidy(arguments) => tidy::run(&arguments),
         Task::Sim(arguments) => return sim::run(&arguments),

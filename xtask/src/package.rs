@@ -11,7 +11,8 @@ mod kubernetes;
 mod program;
 mod python;
 
-use crate::{Result, servers, tree};
+use crate::servers::{self, Software};
+use crate::{Result, tree};
 use clap::{Args, ValueEnum};
 use std::env::consts::ARCH;
 use std::ffi::OsStr;
@@ -22,10 +23,7 @@ use std::process::Command;
 /// The version of the whole workspace.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A packaging tool: its name, the path of one of its programs, and its Debian package.
-type Tool = (&'static str, &'static str, &'static str);
-
-const DEBHELPER: Tool = ("Debhelper", "/usr/bin/dh", "debhelper");
+const DEBHELPER: Software = ("Debhelper", "/usr/bin/dh", "debhelper");
 
 /// A kind of package.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -44,7 +42,7 @@ impl Kind {
     const ALL: [Self; 4] = [Self::Debian, Self::Archive, Self::Wheel, Self::Image];
 
     /// Returns the tools needed to build this kind.
-    fn tools(self) -> &'static [Tool] {
+    fn tools(self) -> &'static [Software] {
         match self {
             Self::Debian => &[DEBHELPER],
             Self::Archive => &[],
@@ -147,8 +145,8 @@ impl Release {
 
     fn build(&self, kinds: &[Kind]) -> Result<()> {
         let needs = |kind| kinds.contains(&kind);
-        for (name, program, package) in kinds.iter().flat_map(|kind| kind.tools()) {
-            servers::install_one(&self.root, name, program, package)?;
+        for kind in kinds {
+            servers::install_packages(&self.root, kind.tools())?;
         }
         if needs(Kind::Debian) || needs(Kind::Image) {
             debian::build(self)?;
@@ -269,7 +267,7 @@ pub(crate) fn run_command(command: &mut Command) -> Result<()> {
 }
 
 /// Runs a command and returns its output.
-fn output(command: &mut Command) -> Result<String> {
+pub(crate) fn output(command: &mut Command) -> Result<String> {
     let line = line(command);
     let output = command
         .output()

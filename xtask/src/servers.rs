@@ -7,8 +7,11 @@ use crate::step::{execute, succeeds};
 use std::fs;
 use std::path::Path;
 
-/// The required software: name, the path of one of its files, and Debian package.
-const NEEDED: [(&str, &str, &str); 15] = [
+/// A program or library: its name, the path of one of its files, and its Debian package.
+pub(crate) type Software = (&'static str, &'static str, &'static str);
+
+/// The required software.
+const NEEDED: [Software; 15] = [
     // The server of most PostgreSQL tests, with `psql` and `pgbench`.
     (
         "PostgreSQL 15",
@@ -83,9 +86,7 @@ const PINS: &str = "xtask/servers";
 /// # Errors
 /// If something is missing and this user may not install it, or the system has no such package.
 pub(crate) fn install(root: &Path) -> Result<()> {
-    for (name, program, package) in NEEDED {
-        install_one(root, name, program, package)?;
-    }
+    install_packages(root, &NEEDED)?;
     install_seaweed(root)?;
     install_node(root)?;
     // Azure Blob Storage.
@@ -94,15 +95,20 @@ pub(crate) fn install(root: &Path) -> Result<()> {
     install_from_npm(root, "browser")
 }
 
-/// Installs a Debian package if `program` is missing.
-pub(crate) fn install_one(root: &Path, name: &str, program: &str, package: &str) -> Result<()> {
-    if Path::new(program).exists() {
-        println!("{program} is installed");
+/// Installs the Debian packages of any software that is missing, all at once.
+pub(crate) fn install_packages(root: &Path, software: &[Software]) -> Result<()> {
+    let missing = software
+        .iter()
+        .filter(|(_, file, _)| !Path::new(file).exists());
+    let (names, packages): (Vec<_>, Vec<_>) =
+        missing.map(|(name, _, package)| (*name, *package)).unzip();
+    if packages.is_empty() {
         return Ok(());
     }
-    let needed = format!("{name} is needed: run `apt-get install {package}`");
+    let (names, list) = (names.join(", "), packages.join(" "));
+    let needed = format!("missing: {names}. Run `apt-get install {list}`");
     if !succeeds(root, "apt-get --version") {
-        return Err(format!("{needed}, or put its programs in Debian's standard location").into());
+        return Err(format!("{needed}, or put the programs in Debian's standard locations").into());
     }
     // Never prompt for a password, because the run may be unattended.
     let privileged = match succeeds(root, "test -w /var/lib/dpkg") {
@@ -113,20 +119,22 @@ pub(crate) fn install_one(root: &Path, name: &str, program: &str, package: &str)
     execute(root, &format!("{privileged}apt-get update -q"))?;
     // Each of these commands fails on systems with another service manager.
     let control_service = |commands: &[&str]| {
-        for command in commands
+        for service in UNWANTED_SERVICES
             .iter()
-            .filter(|_| UNWANTED_SERVICES.contains(&package))
+            .filter(|name| packages.contains(name))
         {
-            succeeds(
-                root,
-                &format!("{privileged}{}", command.replace("NAME", package)),
-            );
+            for command in commands {
+                succeeds(
+                    root,
+                    &format!("{privileged}{}", command.replace("NAME", service)),
+                );
+            }
         }
     };
     control_service(&["systemctl mask NAME"]);
     let installed = execute(
         root,
-        &format!("{privileged}apt-get install -q -y --no-install-recommends {package}"),
+        &format!("{privileged}apt-get install -q -y --no-install-recommends {list}"),
     );
     control_service(&[
         "systemctl unmask NAME",
@@ -193,7 +201,7 @@ fn install_seaweed(root: &Path) -> Result<()> {
 /// Installs Node.js and npm, unless they are on the path.
 fn install_node(root: &Path) -> Result<()> {
     if !succeeds(root, "npm --version") {
-        install_one(root, "Node.js", "/usr/bin/npm", "npm")?;
+        install_packages(root, &[("Node.js", "/usr/bin/npm", "npm")])?;
     }
     match succeeds(
         root,

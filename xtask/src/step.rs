@@ -44,17 +44,9 @@ impl Steps {
     }
 }
 
-/// The seed of the property tests in CI, whose result must depend only on the commit. Without it,
-/// each `cargo nextest run` generates new cases.
+/// The seed of the property tests in all steps, whose result must depend only on the commit.
+/// Plain `cargo test` generates new cases each time.
 const PROPERTY_SEED: &str = "1";
-
-/// The environment that makes CI compile with clippy's driver, which lints while it compiles. A
-/// separate `cargo clippy` would check the workspace and every dependency again, which takes a
-/// third of the build time. The arguments are in the format that `cargo clippy` passes.
-pub(crate) const LINTS: [(&str, &str); 2] = [
-    ("RUSTC_WORKSPACE_WRAPPER", "clippy-driver"),
-    ("CLIPPY_ARGS", "-Dwarnings__CLIPPY_HACKERY__"),
-];
 
 /// Runs a command line in the workspace root, and passes its output through.
 pub(crate) fn execute(root: &Path, line: &str) -> Result<()> {
@@ -62,7 +54,7 @@ pub(crate) fn execute(root: &Path, line: &str) -> Result<()> {
     execute_program(root, Path::new(program), arguments)
 }
 
-/// Runs one of our programs from the CI build in the workspace root. `arguments` is split at
+/// Runs one of our programs from the test build in the workspace root. `arguments` is split at
 /// spaces.
 pub(crate) fn execute_built(root: &Path, name: &str, arguments: &str) -> Result<()> {
     let program = tree::target_directory().join("debug").join(name);
@@ -77,8 +69,6 @@ fn execute_program(root: &Path, program: &Path, arguments: &str) -> Result<()> {
         .args(arguments.split_whitespace())
         .current_dir(root)
         .env("CARGO_TARGET_DIR", tree::target_directory())
-        .env("CI", "1")
-        .envs(LINTS)
         .env("PROPTEST_RNG_SEED", PROPERTY_SEED)
         .status()
         .map_err(|error| format!("cannot run {}: {error}", program.display()))?;

@@ -1,5 +1,5 @@
 use super::*;
-use holdfast_postgres_testing::{Options, Server, Version};
+use holdfast_postgres_testing::{Options, Server, local_binaries};
 use proptest::prelude::*;
 use std::fs::{Permissions, set_permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -391,12 +391,12 @@ fn an_error_says_where_the_part_came_from() {
 fn session(address: &str, variables: &[(&str, &str)]) -> String {
     const WHO: &str = "SELECT current_user, current_database(), inet_server_addr(), inet_server_port(), \
                        current_setting('application_name'), current_setting('work_mem')";
-    let output = Command::new(Version::V15.binaries().join("psql"))
+    let output = Command::new(local_binaries().join("psql"))
         .args(["-X", "-w", "-A", "-t", "-c", WHO, "-d", address])
         .env_clear()
         .envs(variables.iter().copied())
         .output()
-        .expect("psql starts: run `apt-get install postgresql-client-15`");
+        .expect("psql starts");
     let said = [output.stdout, output.stderr].concat();
     String::from_utf8_lossy(&said).trim().to_owned()
 }

@@ -8,6 +8,7 @@ mod compaction;
 mod compat;
 mod connections;
 mod digests;
+mod encoding;
 mod expiry;
 mod findings;
 mod fleets;

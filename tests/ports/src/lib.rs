@@ -4,6 +4,7 @@
 //! If the system picks a port and releases it, another test or a new connection can take it before
 //! the server binds it. A port from this crate belongs to the test process until it exits.
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::net::{TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -39,10 +40,20 @@ pub fn free_port() -> u16 {
         if is_free(port) && is_free(port + SECOND) {
             let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
             given.push(claim);
+            allow_one_more_file();
             return port;
         }
     }
     panic!("no port from {FIRST} on is free");
+}
+
+/// Makes up for the file that a reservation keeps open. One process may run hundreds of tests, which
+/// would exceed the usual limit of 1,024.
+fn allow_one_more_file() {
+    let limit = getrlimit(Resource::Nofile);
+    let current = limit.current.map(|files| files + 1);
+    // This fails only at the hard limit.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current, ..limit });
 }
 
 fn is_free(port: u16) -> bool {

@@ -1,8 +1,9 @@
 //! Tests packages in fresh Debian systems that run systemd. Each package has a script in
 //! `packaging/tests/`, which runs the commands of `docs/INSTALL.md`.
 
-use super::{Release, Tool, VERSION, copy_all, kubernetes, only, run_command, write};
-use crate::{Result, servers, tree};
+use super::{Release, VERSION, copy_all, kubernetes, only, run_command, write};
+use crate::servers::{self, Software};
+use crate::{Result, tree};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ pub(super) const DEBIAN: &str = "trixie";
 const INCLUDED: &str = "adduser,ca-certificates,man-db,postgresql,python3-venv,sudo,systemd-sysv";
 
 /// The tools that create and run the systems.
-const TOOLS: [Tool; 3] = [
+const TOOLS: [Software; 3] = [
     ("mmdebstrap", "/usr/bin/mmdebstrap", "mmdebstrap"),
     (
         "systemd-nspawn",
@@ -30,9 +31,7 @@ const SCRIPTS: [&str; 4] = ["debian", "archive", "wheel", "kubernetes"];
 
 /// Tests every package.
 pub(super) fn test(release: &Release) -> Result<()> {
-    for (name, program, package) in TOOLS {
-        servers::install_one(&release.root, name, program, package)?;
-    }
+    servers::install_packages(&release.root, &TOOLS)?;
     let check = release.scratch("check")?;
     copy_all(&release.source("packaging/tests"), &check)?;
     let document = fs::read_to_string(release.source("docs/INSTALL.md"))?;

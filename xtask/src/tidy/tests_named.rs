@@ -1,9 +1,10 @@
 //! Checks that the tests cited in documents exist. `rules.rs: a_test` must be a test function in a
-//! file of that name, and must not be ignored.
+//! file of that name, and must not be ignored, except as a long test.
 
 use super::Finding;
 use super::documents::{code_spans, documents};
 use crate::Result;
+use crate::suites::LONG;
 use crate::tree::{TextFile, Tree};
 
 pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
@@ -64,7 +65,8 @@ fn find(text: &str, function: &str) -> Option<FunctionKind> {
         .take_while(|line| line.starts_with("#[") || line.starts_with("//"))
         .collect();
     let has = |what: &str| attributes.iter().any(|line| line.contains(what));
-    Some(match (has("#[ignore"), has("test]") || has("::test(")) {
+    let is_ignored = has("#[ignore") && !has(LONG);
+    Some(match (is_ignored, has("test]") || has("::test(")) {
         (true, _) => FunctionKind::Ignored,
         (false, true) => FunctionKind::Test,
         (false, false) => FunctionKind::Function,
@@ -94,7 +96,7 @@ mod tests {
 
     #[test]
     fn only_what_runs_is_a_test() {
-        let text = "#[tokio::test(flavor = \"multi_thread\")]\nasync fn one() {\n}\n#[test]\n#[ignore = \"slow\"]\nfn two() {}\n\nfn three() {}\n/// Four.\n#[test]\nfn four() {}\n";
+        let text = "#[tokio::test(flavor = \"multi_thread\")]\nasync fn one() {\n}\n#[test]\n#[ignore = \"slow\"]\nfn two() {}\n\nfn three() {}\n/// Four.\n#[test]\n#[ignore = \"long\"]\nfn four() {}\n";
         assert_eq!(find(text, "one"), Some(FunctionKind::Test));
         assert_eq!(find(text, "two"), Some(FunctionKind::Ignored));
         assert_eq!(find(text, "three"), Some(FunctionKind::Function));

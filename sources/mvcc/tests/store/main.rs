@@ -1,5 +1,6 @@
-//! Tests of the store against a naive model, under faults, and for cost.
+//! Tests of the store against the conformance suite and a naive model, under faults, and for cost.
 
+mod conformance;
 mod cost;
 mod faults;
 mod model;

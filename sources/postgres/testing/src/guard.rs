@@ -3,6 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 
 /// The user that a server runs as. PostgreSQL refuses to run as root.
 #[derive(Debug, Clone, Copy)]
@@ -56,7 +57,7 @@ impl User {
 /// the server and removes its directory.
 #[derive(Debug)]
 pub(crate) struct Guard {
-    shell: Child,
+    shell: Mutex<Child>,
 }
 
 const SCRIPT: &str = r#"
@@ -79,15 +80,15 @@ impl Guard {
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         Self {
-            shell: command.spawn().expect("a shell starts"),
+            shell: Mutex::new(command.spawn().expect("a shell starts")),
         }
     }
-}
 
-impl Drop for Guard {
-    fn drop(&mut self) {
-        drop(self.shell.stdin.take());
+    /// Stops the server and removes its directory now.
+    pub(crate) fn clean_up(&self) {
+        let mut shell = self.shell.lock().unwrap_or_else(PoisonError::into_inner);
+        drop(shell.stdin.take());
         // The shell exits by itself within seconds.
-        let _ = self.shell.wait();
+        let _ = shell.wait();
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::binaries::Version;
 
-/// A server's configuration. The defaults suit most tests: Debian's version, trust authentication,
+/// A server's configuration. The defaults suit most tests: the local version, trust authentication,
 /// `wal_level = logical`, `fsync` off.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -22,7 +22,7 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self::of(Version::V15)
+        Self::of(Version::local())
     }
 }
 

@@ -1,17 +1,19 @@
 //! A running server.
 
 use holdfast_test_ports::free_port;
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::binaries::install;
+use crate::binaries::{install, local_binaries};
 use crate::guard::{Guard, User};
 use crate::options::Options;
 
+mod of_test;
 mod recovery;
 
 pub use recovery::ColdCopy;
@@ -33,8 +35,7 @@ pub struct Server {
     user: User,
     postmaster: Mutex<Option<Child>>,
     databases: Mutex<u32>,
-    // Dropped last. It stops any remaining processes and removes the directory.
-    _guard: Guard,
+    guard: Guard,
 }
 
 impl Server {
@@ -65,7 +66,7 @@ impl Server {
         server
     }
 
-    /// Starts a hot standby of a server of Debian's version. It follows the primary while both run.
+    /// Starts a hot standby of a server of the local version. It follows the primary while both run.
     ///
     /// # Panics
     /// With the tool's or the server's log, if it cannot be created.
@@ -119,16 +120,8 @@ impl Server {
             user,
             postmaster: Mutex::new(None),
             databases: Mutex::new(0),
-            _guard: guard,
+            guard,
         }
-    }
-
-    /// Returns this test binary's shared server, which has the default options. The first call
-    /// starts it.
-    #[must_use]
-    pub fn shared() -> &'static Self {
-        static SHARED: OnceLock<Server> = OnceLock::new();
-        SHARED.get_or_init(|| Self::start_alike(Options::default()))
     }
 
     fn initialise(&self) {
@@ -272,7 +265,7 @@ impl Server {
     /// # Panics
     /// If it does not stop.
     pub fn stop(&self) {
-        self.end("INT");
+        self.end(Signal::INT);
     }
 
     /// Simulates a crash by killing all the server's processes at once (`kill -9`). Nothing is
@@ -286,21 +279,20 @@ impl Server {
                 .postmaster
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner);
-            running.as_ref().map(|child| children_of(child.id()))
+            running
+                .as_ref()
+                .map(|child| children_of(Pid::from_child(child)))
         };
         // Kill the postmaster first, so that it starts no new processes.
-        self.end("KILL");
+        self.end(Signal::KILL);
         let children = children.unwrap_or_default();
         for pid in &children {
             // A process may already have exited.
-            let _ = Command::new("kill")
-                .args(["-s", "KILL", pid])
-                .stderr(Stdio::null())
-                .status();
+            let _ = kill_process(*pid, Signal::KILL);
         }
         // A new server cannot start while any of them holds the shared memory.
         let begun = Instant::now();
-        while children.iter().any(|pid| is_alive(pid)) {
+        while children.iter().any(|pid| is_alive(*pid)) {
             assert!(
                 begun.elapsed() < STOP_TIMEOUT,
                 "processes of the server do not end"
@@ -309,7 +301,7 @@ impl Server {
         }
     }
 
-    fn end(&self, signal: &str) {
+    fn end(&self, signal: Signal) {
         let mut running = self
             .postmaster
             .lock()
@@ -317,12 +309,7 @@ impl Server {
         let Some(mut child) = running.take() else {
             return;
         };
-        let pid = child.id().to_string();
-        let status = Command::new("kill").args(["-s", signal, &pid]).status();
-        assert!(
-            status.expect("kill starts").success(),
-            "the server is gone already"
-        );
+        kill_process(Pid::from_child(&child), signal).expect("the server is running");
         let begun = Instant::now();
         while child.try_wait().expect("its state is known").is_none() {
             assert!(
@@ -359,7 +346,7 @@ impl Server {
         self.directory.join("data")
     }
 
-    /// The directory with `postgres` and, in version 15, all client tools.
+    /// The directory with `postgres` and, in the local version, all client tools.
     #[must_use]
     pub fn binaries(&self) -> &Path {
         &self.binaries
@@ -398,7 +385,7 @@ impl Server {
         name
     }
 
-    /// Runs SQL as the superuser through Debian's `psql`. Returns one line per row, with columns
+    /// Runs SQL as the superuser through the local `psql`. Returns one line per row, with columns
     /// separated by `|`. Each statement runs in its own transaction.
     ///
     /// # Panics
@@ -417,7 +404,7 @@ impl Server {
     /// The standard error output of `psql`.
     pub fn try_psql(&self, database: &str, sql: &str) -> Result<String, String> {
         use std::io::Write;
-        let psql = Path::new("/usr/lib/postgresql/15/bin/psql");
+        let psql = local_binaries().join("psql");
         let mut child = Command::new(psql)
             .args([
                 "-X",
@@ -437,7 +424,7 @@ impl Server {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("psql starts: run `apt-get install postgresql-client-15`");
+            .expect("psql starts");
         let mut input = child.stdin.take().expect("its input is a pipe");
         let sql = sql.to_owned();
         // Write from a separate thread, because the output pipe may fill before all input is read.
@@ -452,43 +439,51 @@ impl Server {
             Err(String::from_utf8_lossy(&output.stderr).into_owned())
         }
     }
-}
 
-impl Drop for Server {
-    fn drop(&mut self) {
+    /// Ends the server at once, and removes its directory.
+    fn discard(&self) {
         let mut running = self
             .postmaster
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         if let Some(mut child) = running.take() {
-            let _ = Command::new("kill")
-                .args(["-s", "QUIT", &child.id().to_string()])
-                .status();
+            let _ = kill_process(Pid::from_child(&child), Signal::QUIT);
             let _ = child.wait();
         }
+        self.guard.clean_up();
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.discard();
     }
 }
 
 /// Returns the child processes of `parent`.
-fn children_of(parent: u32) -> Vec<String> {
+fn children_of(parent: Pid) -> Vec<Pid> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    let is_child = |pid: &String| stat_of(pid).is_some_and(|(_, of)| of == parent);
+    let pids = entries.filter_map(|entry| parse_pid(entry.file_name().to_str()?));
+    let is_child = |pid: &Pid| stat_of(*pid).is_some_and(|(_, of)| of == parent);
     pids.filter(is_child).collect()
 }
 
 /// Returns whether a process is running. A zombie is not.
-fn is_alive(pid: &str) -> bool {
+fn is_alive(pid: Pid) -> bool {
     stat_of(pid).is_some_and(|(state, _)| state != "Z")
 }
 
 /// Returns the state and parent of a process. Its name, in parentheses, may contain any character.
-fn stat_of(pid: &str) -> Option<(String, u32)> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+fn stat_of(pid: Pid) -> Option<(String, Pid)> {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
     let (_, rest) = stat.rsplit_once(") ")?;
     let mut words = rest.split(' ');
     let state = words.next()?.to_owned();
-    Some((state, words.next()?.parse().ok()?))
+    Some((state, parse_pid(words.next()?)?))
+}
+
+fn parse_pid(text: &str) -> Option<Pid> {
+    Pid::from_raw(text.parse().ok()?)
 }
 
 /// Opens a plain tokio-postgres connection as the superuser, with its driver running as a task.

@@ -9,7 +9,7 @@ use crate::rows::Value;
 use crate::syntax::{Secrets, StatementDisplay, parse};
 
 /// The role that each statement needs. An end-to-end test runs every line with every role.
-const RULES: &str = include_str!("../../../../tests/tests/security/statements.txt");
+const RULES: &str = include_str!("../../../../tests/end_to_end/security/statements.txt");
 
 #[test]
 fn every_statement_has_a_rule() {

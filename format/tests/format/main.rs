@@ -1,0 +1,7 @@
+//! Tests of every stored format: round trips, damaged bytes and old versions.
+
+mod compat;
+mod envelope;
+mod lists;
+mod span_file;
+mod tuple_file;

@@ -1,0 +1,4 @@
+//! Tests of keys that need no server.
+
+mod compat;
+mod stubs;

@@ -1,0 +1,109 @@
+//! The console and the listings of a source whose log is followed.
+
+use holdfast_client::{ControlApi, protected_until};
+use holdfast_postgres_testing::Server;
+use holdfast_tests::eventually;
+use serde_json::{Value, json};
+
+use crate::console::browser::{client, jobs, now, play, rows, shop};
+use crate::console::fixture::{Node, between};
+use crate::console::pages::shows;
+
+/// The distance from a chosen time to the nearest commit, in microseconds. It is many pixels wide.
+const MARGIN: u64 = 2_000_000;
+
+/// Waits until every object of `shop` can be restored as of a time, in microseconds.
+async fn protected(node: &Node, time: u64) {
+    eventually("the source is protected until then", || async {
+        let sources = client(node).list_sources().await.ok()?.sources;
+        let until = protected_until(sources.iter().find(|it| it.name == "shop")?)?;
+        (until.as_micros() >= time).then_some(())
+    })
+    .await;
+}
+
+/// Commits a statement, and waits until it is in the collection.
+async fn commit(node: &Node, server: &Server, sql: &str) {
+    server.psql("shop", sql);
+    protected(node, now(server)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn in_a_panic_a_dropped_table_comes_back_with_the_rows_after_its_last_backup() {
+    let (node, server) = shop("--recovery-point 2s --passphrase-file password").await;
+    let late = "INSERT INTO orders (status) SELECT 'late' FROM generate_series(1, 7)";
+    commit(&node, &server, late).await;
+    assert_eq!(jobs(&node, "BACKUP").await.len(), 1, "no backup has them");
+    let orders = rows(&server, "orders");
+    server.psql("shop", "DROP TABLE orders");
+    play(
+        &node,
+        "lastMoment",
+        &json!({ "table": "shop.public.orders" }),
+    );
+    assert_eq!(rows(&server, "orders"), orders);
+
+    // This table was ruined before it was dropped, so the reader picks a time on the timeline.
+    protected(&node, now(&server)).await;
+    server.psql("shop", "INSERT INTO audit.log VALUES (51, 'late')");
+    let (log, time) = (rows(&server, "audit.log"), now(&server) + MARGIN);
+    protected(&node, time + MARGIN).await;
+    commit(&node, &server, "UPDATE audit.log SET line = 'ruined'").await;
+    commit(&node, &server, "DROP TABLE audit.log").await;
+    let arguments = json!({ "table": "shop.audit.log", "time": time });
+    play(&node, "beforeTheDrop", &arguments);
+    assert_eq!(rows(&server, "audit.log"), log);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
+    let (node, server) = shop("--recovery-point 2s").await;
+    let visitor = node.visitor("http");
+    commit(&node, &server, "DELETE FROM orders WHERE id = 1").await;
+    let overview = shows(&visitor, "/", "behind").await;
+    let line = between(&overview, "id=\"source-shop\"", "</tr>");
+    assert!(line.contains("status ok"), "{line}");
+    let query = "SELECT count(*) FROM [SHOW BACKUPS IN 'external://vault/shop'] \
+                 WHERE restorable_until > restorable_from";
+    assert!(node.sql(query).lines().any(|line| line.trim() == "1"));
+
+    let job = jobs(&node, "FOLLOW").await[0].id;
+    node.holdfast(&format!("job pause {job}"));
+    let overview = shows(&visitor, "/", "(FOLLOW) is paused").await;
+    assert!(!between(&overview, "id=\"source-shop\"", "</tr>").contains("status ok"));
+    node.holdfast(&format!("job resume {job}"));
+
+    // The new table causes an incremental, and still has a gap after it.
+    protected(&node, now(&server)).await;
+    server.psql("shop", "CREATE TABLE notes (line text)");
+    let overview = shows(
+        &visitor,
+        "/",
+        "public.notes in database shop (copied whole: no primary key",
+    )
+    .await;
+    let line = between(&overview, "id=\"source-shop\"", "</tr>");
+    assert!(
+        line.contains("Needs attention") && line.contains("other tables"),
+        "{line}"
+    );
+
+    let show = format!(
+        "backups show {}/shop --local --json",
+        node.collection("vault")
+    );
+    let shown: Value = serde_json::from_str(&node.holdfast(&show)).expect("JSON");
+    let windows = shown["log_windows"].as_array().expect("windows").iter();
+    let windows: Vec<&Value> = windows.filter(|it| it["database"] == "shop").collect();
+    let [closed, open] = windows.as_slice() else {
+        panic!("{shown}");
+    };
+    assert_eq!(closed["end"], open["start"], "{shown}");
+    assert_eq!(closed["gaps"][0]["reason"], "created since the last backup");
+    assert_ne!(closed["gaps"][0]["restorable_until"], closed["start"]);
+    assert_eq!(open["gaps"][0]["object"], "public.notes");
+    assert_eq!(open["gaps"][0]["restorable_until"], open["start"]);
+
+    node.holdfast(&format!("job cancel {job}"));
+    shows(&visitor, "/", "no job follows its log").await;
+}

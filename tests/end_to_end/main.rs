@@ -1,0 +1,33 @@
+//! End-to-end tests: real `holdfast` processes with PostgreSQL servers, object stores, key management
+//! services and a browser. `cargo xtask servers` installs those.
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "these tests use real threads and processes"
+)]
+
+mod bench_postgres;
+mod command_line;
+mod console;
+mod dry_run;
+mod emergency;
+mod encryption;
+mod exactness;
+mod faults;
+mod first_backup;
+mod health;
+mod notifications;
+mod one_shot;
+mod operations;
+mod ordinary;
+mod postgres;
+mod restore_test;
+mod retention;
+mod scenarios;
+mod schedules;
+mod security;
+mod server_address;
+mod sql;
+mod stores;
+mod upgrade;
+mod week;

@@ -1,0 +1,5 @@
+//! The end-to-end tests that `cargo test` runs. They need only PostgreSQL, of any supported version.
+
+mod chains;
+mod documents;
+mod kills;
