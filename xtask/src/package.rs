@@ -8,6 +8,7 @@ mod debian;
 mod fresh_system;
 mod image;
 mod kubernetes;
+mod notices;
 mod program;
 mod python;
 

@@ -1,6 +1,6 @@
 //! The contents that the Debian package and the archive share.
 
-use super::{Release, copy, output, run_command, write};
+use super::{Release, copy, notices, output, run_command, write};
 use crate::Result;
 use std::fs;
 use std::path::Path;
@@ -13,9 +13,11 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "share/zsh/site-functions/_holdfast"),
 ];
 
-/// Installs the program, its manual pages and its completions under a prefix.
+/// Installs the program, its notices, manual pages and completions under a prefix.
 pub(super) fn install(release: &Release, prefix: &Path) -> Result<()> {
     copy(&release.program, &prefix.join("bin/holdfast"))?;
+    let documents = prefix.join("share/doc/holdfast");
+    write(&documents.join(notices::FILE), &notices::collect()?)?;
     let program = || Command::new(&release.program);
     run_command(program().arg("man").arg(prefix.join("share/man/man1")))?;
     for (shell, path) in COMPLETIONS {

@@ -1,8 +1,11 @@
 //! Builds the container image. Buildah runs `packaging/Containerfile` without a daemon. The base
 //! system is built from Debian's packages, so no image registry is needed.
 
-use super::{Release, VERSION, copy, fresh_system, only, output, run_command};
+use super::{Release, VERSION, copy, fresh_system, only, output, run_command, write};
 use crate::Result;
+use serde_json::{Value, json};
+use std::fs;
+use std::path::Path;
 
 pub(super) fn build(release: &Release) -> Result<()> {
     let scratch = release.scratch("image")?;
@@ -46,9 +49,67 @@ pub(super) fn build(release: &Release) -> Result<()> {
             .arg(release.source("packaging/Containerfile"))
             .arg(packages),
     )?;
-    let archive = release
-        .directory
-        .join(format!("{}.oci.tar", Release::name()));
-    let archive = format!("oci-archive:{}:{name}", archive.display());
-    run_command(buildah().args(["push", "--quiet", &name, &archive]))
+    let layout = scratch.join("layout");
+    let destination = format!("oci:{}:{name}", layout.display());
+    run_command(buildah().args(["push", "--quiet", &name, &destination]))?;
+    write(
+        &layout.join("manifest.json"),
+        &describe_for_docker(&layout, &name)?,
+    )?;
+    let archive = format!("{}.oci.tar", Release::name());
+    run_command(
+        release
+            .tool("tar")
+            .args([
+                "--create",
+                "--sort=name",
+                "--owner=0",
+                "--group=0",
+                "--numeric-owner",
+            ])
+            .arg(format!("--mtime=@{}", release.date))
+            .arg("--file")
+            .arg(release.directory.join(archive))
+            .arg("--directory")
+            .arg(layout)
+            .args(["blobs", "index.json", "manifest.json", "oci-layout"]),
+    )
+}
+
+/// Returns the `manifest.json` for an OCI layout. Docker's classic image store reads only this file.
+fn describe_for_docker(layout: &Path, name: &str) -> Result<String> {
+    let read = |file: &str| -> Result<Value> {
+        Ok(serde_json::from_slice(&fs::read(layout.join(file))?)?)
+    };
+    let blob = |descriptor: &Value| {
+        let digest = descriptor["digest"].as_str().unwrap_or_default();
+        format!("blobs/{}", digest.replace(':', "/"))
+    };
+    let manifest = read(&blob(&read("index.json")?["manifests"][0]))?;
+    let layers = manifest["layers"].as_array().into_iter().flatten();
+    let layers = Vec::from_iter(layers.map(blob));
+    Ok(
+        json!([{ "Config": blob(&manifest["config"]), "RepoTags": [name], "Layers": layers }])
+            .to_string(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn docker_finds_the_configuration_and_the_layers() {
+        let layout = std::env::temp_dir().join(format!("holdfast-layout-{}", std::process::id()));
+        let index = r#"{"manifests": [{"digest": "sha256:a"}]}"#;
+        let manifest = r#"{"config": {"digest": "sha256:b"}, "layers": [{"digest": "sha256:c"}]}"#;
+        write(&layout.join("index.json"), index).expect("a file");
+        write(&layout.join("blobs/sha256/a"), manifest).expect("a file");
+        let described = describe_for_docker(&layout, "holdfast:1").expect("a manifest");
+        fs::remove_dir_all(layout).expect("removed");
+        assert_eq!(
+            serde_json::from_str::<Value>(&described).expect("JSON"),
+            json!([{"Config": "blobs/sha256/b", "RepoTags": ["holdfast:1"], "Layers": ["blobs/sha256/c"]}])
+        );
+    }
 }

@@ -1,6 +1,6 @@
 //! The Python wheel, which installs the program as a script of its environment.
 
-use super::{Release, VERSION, copy, only, run_command, write};
+use super::{Release, VERSION, copy, notices, only, run_command, write};
 use crate::Result;
 use std::env::consts::ARCH;
 use std::path::PathBuf;
@@ -20,6 +20,10 @@ pub(super) fn build(release: &Release) -> Result<()> {
     copy(
         &release.source("LICENSE"),
         &information.join("licenses/LICENSE"),
+    )?;
+    write(
+        &information.join("licenses").join(notices::FILE),
+        &notices::collect()?,
     )?;
     write(&information.join("METADATA"), &metadata())?;
     write(&information.join("WHEEL"), &tags(release.glibc))?;
@@ -55,8 +59,9 @@ pub(super) fn environment(release: &Release, package: &str) -> Result<PathBuf> {
 
 fn metadata() -> String {
     format!(
-        "Metadata-Version: 2.4\nName: holdfast\nVersion: {}\nSummary: Distributed backups of PostgreSQL fleets\nLicense-Expression: Apache-2.0\nLicense-File: LICENSE\n",
-        version(VERSION)
+        "Metadata-Version: 2.4\nName: holdfast\nVersion: {}\nSummary: Distributed backups of PostgreSQL fleets\nLicense-Expression: Apache-2.0\nLicense-File: LICENSE\nLicense-File: {}\n",
+        version(VERSION),
+        notices::FILE
     )
 }
 
