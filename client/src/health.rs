@@ -290,7 +290,7 @@ impl Health {
     fn protection(&self, found: &mut Problems, now: Timestamp, max_age: Option<Millis>) {
         for source in &self.sources {
             let name = &source.name;
-            if source.protection.is_empty() {
+            if source.protection.is_empty() && !self.is_scratch(name) {
                 found.warning(
                     format!("source {name} has no backup"),
                     self.first_backup(name),
@@ -327,6 +327,13 @@ impl Health {
                 }
             }
         }
+    }
+
+    /// Returns whether a source receives restore tests, and has no schedule of its own.
+    fn is_scratch(&self, source: &str) -> bool {
+        let mut tests = self.schedules.iter().flat_map(|it| &it.restore_test);
+        tests.any(|test| test.into_source == source)
+            && self.schedules.iter().all(|it| it.source != source)
     }
 
     /// Returns the remedy for a source that has no backup yet.

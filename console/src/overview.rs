@@ -77,7 +77,7 @@ fn sources(cx: &Context, sources: &[SourceStatus]) -> Markup {
             @let advice = status::advice(cx, source);
             tr.has-advice[advice.is_some()] id={ "source-" (name) } {
                 td.name { (ui::source_link(name)) (status::parts(source)) }
-                td.nowrap { (status::state(source.state)) }
+                td.nowrap { (status::state(source)) }
                 td.nowrap.wide-only { (cx.time(source.protected_until)) }
                 td.nowrap { (status::exposure(source)) }
                 td.nowrap.wide-only { (status::restore_test(cx, source)) }

@@ -40,10 +40,29 @@ pub(crate) fn status_of(fault: &Fault) -> StatusCode {
 }
 
 pub(crate) fn html(document: Markup) -> Response {
-    let mut response = Response::new(Body::from(document.into_string()));
+    let mut response = Response::new(Body::from(show_direction_marks(document.into_string())));
     let kind = HeaderValue::from_static("text/html; charset=utf-8");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     response
+}
+
+/// Spells out the characters that turn the direction of text, as the command line does. Attributes
+/// keep them, because forms must send names back unchanged.
+fn show_direction_marks(page: String) -> String {
+    let turns = |letter| matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !page.contains(turns) {
+        return page;
+    }
+    let (mut shown, mut is_in_tag) = (String::with_capacity(page.len()), false);
+    for letter in page.chars() {
+        // Users' text has these two escaped.
+        is_in_tag = letter == '<' || is_in_tag && letter != '>';
+        match turns(letter) && !is_in_tag {
+            true => shown.extend(letter.escape_default()),
+            false => shown.push(letter),
+        }
+    }
+    shown
 }
 
 /// Redirects to a path of the console. Anything else leads to the overview, so that no link or form
@@ -80,5 +99,15 @@ mod tests {
         ] {
             assert_eq!(location(path), "/", "{path:?}");
         }
+    }
+
+    #[test]
+    fn a_name_cannot_turn_the_text_around_it() {
+        let name = "a>\u{202e}b";
+        let page = maud::html! { option value=(name) { (name) } };
+        assert_eq!(
+            show_direction_marks(page.into_string()),
+            "<option value=\"a&gt;\u{202e}b\">a&gt;\\u{202e}b</option>"
+        );
     }
 }

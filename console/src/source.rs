@@ -58,7 +58,7 @@ async fn show(cx: Context, Path(name): Path<String>) -> Reply {
 
 fn subtitle(source: &v1::Source, own: &SourceStatus) -> Markup {
     html! {
-        (status::state(own.state))
+        (status::state(own))
         span.parts {
             @match source.members.as_slice() {
                 [only] => { (source.kind) " server " (only.name) }

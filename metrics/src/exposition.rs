@@ -28,7 +28,11 @@ struct Page(Registry);
 impl Page {
     fn figures(&mut self, name: &str, help: &str, values: impl IntoIterator<Item = (Labels, f64)>) {
         let family = Family::<Labels, Gauge<f64, AtomicU64>>::default();
-        for (labels, value) in values {
+        for (mut labels, value) in values {
+            for (_, text) in &mut labels {
+                // The format has no escape for these, and people read it in terminals.
+                *text = text.replace(|it: char| it.is_control() && it != '\n', "\u{fffd}");
+            }
             family.get_or_create(&labels).set(value);
         }
         self.0.register(name, help, family);

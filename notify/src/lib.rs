@@ -22,13 +22,16 @@ pub use destination::{ChannelSettings, Destination};
 pub use message::{Message, Status};
 pub use web::ALERT_REPEAT_INTERVAL;
 
-/// The deadline for one call of [`Transport::send`].
+/// The deadline for one call of [`Transport::send`], except for mail.
 pub const SEND_TIMEOUT: Duration = Duration::from_secs(20);
+/// The deadline for mail. A server may take 10 minutes to accept one (RFC 5321, 4.5.3.2), and a
+/// client that gives up earlier sends it twice.
+const MAIL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 
 /// Delivers messages. Tests and the simulator substitute their own.
 #[async_trait]
 pub trait Transport: Debug + Send + Sync {
-    /// Sends messages in order, within [`SEND_TIMEOUT`].
+    /// Sends messages in order, within [`SEND_TIMEOUT`]. A mail may take longer, unless it is a test.
     ///
     /// # Errors
     /// The receiver did not confirm all of them. The error is not retryable if the receiver
@@ -40,27 +43,37 @@ pub trait Transport: Debug + Send + Sync {
 #[derive(Debug)]
 pub struct NetworkTransport {
     env: Env,
+    pauses: web::Pauses,
 }
 
 impl NetworkTransport {
     /// Creates a transport. The network of `env` must be the plain one, without the cluster's TLS.
     #[must_use]
     pub fn new(env: Env) -> Self {
-        Self { env }
+        Self {
+            env,
+            pauses: web::Pauses::default(),
+        }
     }
 
     async fn deliver(&self, to: &Destination, messages: &[Message]) -> Result<(), Fault> {
         let (env, now) = (&self.env, self.env.clock.now());
         match &to.protocol {
-            Protocol::Alertmanager => web::post(env, to, web::alerts(messages, now)).await?,
+            Protocol::Alertmanager => {
+                self.pauses
+                    .post(env, to, web::alerts(messages, now))
+                    .await?
+            }
             Protocol::Webhook(key) => {
                 for message in messages {
-                    web::post(env, to, web::webhook(message, key, now)).await?;
+                    self.pauses
+                        .post(env, to, web::webhook(message, key, now))
+                        .await?;
                 }
             }
             Protocol::Slack => {
                 for message in messages {
-                    web::post(env, to, web::slack(message)).await?;
+                    self.pauses.post(env, to, web::slack(message)).await?;
                 }
             }
             Protocol::Mail(account) => {
@@ -77,9 +90,18 @@ impl NetworkTransport {
 #[async_trait]
 impl Transport for NetworkTransport {
     async fn send(&self, to: &Destination, messages: &[Message]) -> Result<(), Fault> {
-        let result = tokio::time::timeout(SEND_TIMEOUT, self.deliver(to, messages)).await;
+        // Somebody waits for a test, and wants to know how the receiver responds now.
+        let is_test = messages.iter().all(|it| it.status == Status::Test);
+        if is_test {
+            self.pauses.end(to);
+        }
+        let deadline = match to.protocol {
+            Protocol::Mail(_) if !is_test => MAIL_TIMEOUT,
+            _ => SEND_TIMEOUT,
+        };
+        let result = tokio::time::timeout(deadline, self.deliver(to, messages)).await;
         result.unwrap_or_else(|_| {
-            let message = format!("no response within {} s", SEND_TIMEOUT.as_secs());
+            let message = format!("no response within {} s", deadline.as_secs());
             Err(Fault::new(ErrorCode::DeadlineExceeded, message))
         })
     }

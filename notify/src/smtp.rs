@@ -41,9 +41,10 @@ pub(crate) async fn send(
 ) -> Result<(), Fault> {
     let host = (to.url.host_str().unwrap_or_default()).trim_matches(['[', ']']);
     let (mut socket, peer) = connect(env, host, account.port).await?;
+    let client = client_id(env, mail).await;
     let mut greeting: &[u8] = &[];
     if account.encryption == Encryption::StartTls {
-        request_tls(&mut socket).await?;
+        request_tls(&mut socket, &client).await?;
         greeting = REPEATED_GREETING;
     }
     if account.encryption != Encryption::None {
@@ -55,7 +56,7 @@ pub(crate) async fn send(
         socket: Mutex::new(Box::new(tokio::io::join(reader, writer))),
         peer,
     });
-    let client = ClientId::default();
+
     let session = AsyncSmtpConnection::connect_with_transport(stream, &client).await;
     let mut session = session.map_err(|error| smtp_error("the greeting", &error))?;
     if let Some((user, password)) = &account.login {
@@ -69,6 +70,20 @@ pub(crate) async fn send(
     // The server has accepted the mail, so a failure now must not cause a second one.
     drop(tokio::time::timeout(QUIT_TIMEOUT, session.quit()).await);
     Ok(())
+}
+
+/// Returns the name for EHLO, which must be fully qualified: this machine's, or else the sender's
+/// domain.
+async fn client_id(env: &Env, mail: &lettre::Message) -> ClientId {
+    let disk = Arc::clone(&env.disk);
+    let own = env
+        .blocking(move || disk.read("/proc/sys/kernel/hostname"))
+        .await;
+    let own = String::from_utf8(own.unwrap_or_default()).unwrap_or_default();
+    let sender = mail.envelope().from().map_or("", |from| from.domain());
+    let is_qualified = |name: &&str| name.contains('.') && name.is_ascii();
+    let name = [own.trim(), sender].into_iter().find(is_qualified);
+    name.map_or_else(ClientId::default, |name| ClientId::Domain(name.to_owned()))
 }
 
 /// Connects to the first allowed address of the host that accepts the connection.
@@ -86,12 +101,12 @@ async fn connect(env: &Env, host: &str, port: u16) -> Result<(Box<dyn Socket>, S
 
 /// Reads the greeting, and sends EHLO and STARTTLS. Plaintext that follows the last reply is
 /// discarded with the buffer, so it cannot pass for a part of the encrypted session.
-async fn request_tls(socket: &mut Box<dyn Socket>) -> Result<(), Fault> {
+async fn request_tls(socket: &mut Box<dyn Socket>, client: &ClientId) -> Result<(), Fault> {
     let failed = |error: io::Error| io_error("STARTTLS", &error);
     let mut stream = BufReader::new(socket.take(MAX_INPUT));
     for (command, code) in [
         (String::new(), "220"),
-        (Ehlo::new(ClientId::default()).to_string(), "250"),
+        (Ehlo::new(client.clone()).to_string(), "250"),
         (Starttls.to_string(), "220"),
     ] {
         let socket = stream.get_mut().get_mut();

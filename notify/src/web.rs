@@ -6,9 +6,12 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_env::Env;
 use holdfast_http::{GuardedConnector, policy_error};
 use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
-use reqwest::StatusCode;
+use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::error::Error;
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::destination::Destination;
@@ -20,6 +23,9 @@ pub const ALERT_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 const ALERT_LIFETIME: Millis = Millis(15 * 60_000);
 /// How long Alertmanager keeps a test alert. It outlasts the usual wait before a first notification.
 const TEST_ALERT_LIFETIME: Millis = Millis(2 * 60_000);
+
+/// The longest pause that a receiver can ask for.
+const MAX_PAUSE: Duration = Duration::from_secs(3600);
 
 /// The JSON body of a request, and its extra headers.
 pub(crate) struct Payload {
@@ -117,8 +123,61 @@ fn alert_name(event: &str) -> String {
     name
 }
 
+/// The receivers that have asked to be left alone, each with the monotonic time until when and with
+/// their response.
+#[derive(Default)]
+pub(crate) struct Pauses(Mutex<BTreeMap<String, (Duration, Fault)>>);
+
+impl fmt::Debug for Pauses {
+    /// Omits the URLs, which are secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Pauses")
+    }
+}
+
+impl Pauses {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Duration, Fault)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn end(&self, to: &Destination) {
+        self.lock().remove(to.url.as_str());
+    }
+
+    /// Posts a payload. During a pause, it repeats the receiver's last response instead.
+    pub(crate) async fn post(
+        &self,
+        env: &Env,
+        to: &Destination,
+        payload: Payload,
+    ) -> Result<(), Fault> {
+        let now = env.clock.monotonic();
+        self.lock().retain(|_, (until, _)| now < *until);
+        if let Some((_, fault)) = self.lock().get(to.url.as_str()) {
+            return Err(fault.clone());
+        }
+        let response = post(env, to, payload).await?;
+        let result = judge(response.status());
+        if let (Err(fault), Some(pause)) = (&result, requested_pause(&response)) {
+            let until = env.clock.monotonic().saturating_add(pause);
+            self.lock()
+                .insert(to.url.to_string(), (until, fault.clone()));
+        }
+        result
+    }
+}
+
+/// Returns how long a receiver wants no request: as `Retry-After` says, or for ever if it is gone.
+fn requested_pause(response: &Response) -> Option<Duration> {
+    if response.status() == StatusCode::GONE {
+        return Some(Duration::MAX);
+    }
+    let seconds = response.headers().get("retry-after")?.to_str().ok()?;
+    Some(Duration::from_secs(seconds.trim().parse().ok()?).min(MAX_PAUSE))
+}
+
 /// Posts a payload. The response's body is never read, because it may quote the secret path.
-pub(crate) async fn post(env: &Env, to: &Destination, payload: Payload) -> Result<(), Fault> {
+async fn post(env: &Env, to: &Destination, payload: Payload) -> Result<Response, Fault> {
     let connector = GuardedConnector::new(env, Some(to.ca_certificates.as_bytes().into()));
     let url = to.url.clone();
     let mut request = env.blocking(move || connector.post(&url)).await?;
@@ -127,7 +186,11 @@ pub(crate) async fn post(env: &Env, to: &Destination, payload: Payload) -> Resul
     }
     let request = request.header("content-type", "application/json");
     let response = request.body(payload.body).send().await;
-    let status = response.map_err(request_error)?.status();
+    response.map_err(request_error)
+}
+
+/// Turns any status but success into an error.
+fn judge(status: StatusCode) -> Result<(), Fault> {
     if status.is_success() {
         return Ok(());
     }
@@ -140,6 +203,9 @@ pub(crate) async fn post(env: &Env, to: &Destination, payload: Payload) -> Resul
     let fault = Fault::new(code, format!("the receiver responded with {status}"));
     Err(match status.is_redirection() {
         true => fault.hint("redirects are not followed: give the final URL"),
+        false if status == StatusCode::GONE => {
+            fault.hint("nothing more is sent: give another URL, or test the channel")
+        }
         false => fault,
     })
 }

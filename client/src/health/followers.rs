@@ -1,9 +1,10 @@
 //! The problems of follow jobs.
 
 use holdfast_proto::v1;
-use holdfast_types::{JobKind, printable};
+use holdfast_types::{JobKind, JobState, printable};
+use std::collections::BTreeSet;
 
-use super::{Health, Level, Problems, time};
+use super::{Health, Level, Problems, for_whom, time};
 use crate::schedule_to_run;
 
 /// The lag beyond the recovery point that is not reported, in seconds. It covers a change of leader
@@ -47,7 +48,36 @@ fn gaps(job: &v1::Job, found: &mut Problems) {
     found.add(Level::Warning, what, &gap.restorable_until, remedy);
 }
 
+/// Names one database with its member, or else the members of several.
+fn name_lagging(databases: &[&v1::FollowedDatabase]) -> String {
+    let members = BTreeSet::from_iter(databases.iter().map(|it| it.member.as_str()));
+    let members = Vec::from_iter(members);
+    match (databases, members.as_slice()) {
+        ([only], [member]) if only.database != "*" => {
+            format!("database {} on member {member}", printable(&only.database))
+        }
+        (_, [member]) => format!("member {member}"),
+        _ => format!("members {}", members.join(", ")),
+    }
+}
+
 impl Health {
+    /// Returns why some databases of a follow job lag.
+    fn explain_lag(&self, job: &v1::Job, lagging: &[&v1::FollowedDatabase]) -> String {
+        let mut workers = self.status.workers.iter();
+        if job.state == JobState::Paused.as_str() {
+            "the job is paused".to_owned()
+        } else if let Some(wait) = job.waits.first() {
+            format!("the job waits{}: {}", for_whom(wait), wait.error)
+        } else if let Some(failing) = lagging.iter().find(|it| !it.error.is_empty()) {
+            failing.error.clone()
+        } else if let Some(worker) = workers.find(|it| !it.connected) {
+            format!("worker {} is not connected", worker.id)
+        } else {
+            "the follower has not caught up".to_owned()
+        }
+    }
+
     /// Reports each source whose schedules promise a recovery point that no job keeps.
     fn missing_followers(&self, jobs: &[v1::Job], found: &mut Problems) {
         let kind = JobKind::Follow.to_string();
@@ -90,12 +120,15 @@ impl Health {
                 true => Level::Critical,
                 false => Level::Warning,
             };
+            let lagging = job.followed.iter();
+            let lagging = Vec::from_iter(lagging.filter(|it| excess(it) > TOLERANCE_SECONDS));
             let what = format!(
-                "the last {:.0} s of database {} of source {} are not in the collection, and the recovery point is {} s",
+                "the last {:.0} s of {} of source {} are not in the collection, and the recovery point is {} s: {}",
                 database.lag_seconds,
-                database.database.escape_debug(),
+                name_lagging(&lagging),
                 job.source,
-                database.recovery_point_seconds
+                database.recovery_point_seconds,
+                self.explain_lag(job, &lagging)
             );
             let remedy = format!("holdfast job show {}", job.id);
             found.add(level, what, &database.restorable_until, remedy);
@@ -188,5 +221,57 @@ mod tests {
         assert_eq!(levels(&[2.0, 41.0], ""), [Level::Warning]);
         assert_eq!(levels(&[1000.0, 41.0], ""), [Level::Critical]);
         assert_eq!(levels(&[1000.0], "2026-01-01T00:00:00Z"), []);
+    }
+
+    #[test]
+    fn a_lag_names_its_member_and_its_cause() {
+        let database = |name: &str| v1::FollowedDatabase {
+            member: "eu".to_owned(),
+            database: name.to_owned(),
+            lag_seconds: 99.0,
+            ..v1::FollowedDatabase::default()
+        };
+        type Cause = fn(&mut v1::Job);
+        let cases: [(Cause, &str, &str); 4] = [
+            (|_| {}, "member eu", "has not caught up"),
+            (
+                |job| job.followed.truncate(1),
+                "database postgres on member eu",
+                "caught up",
+            ),
+            (
+                |job| job.followed[1].error = "no store".into(),
+                "member eu",
+                ": no store",
+            ),
+            (
+                |job| {
+                    job.waits = vec![v1::JobWait {
+                        party: "worker".into(),
+                        ..Default::default()
+                    }]
+                },
+                "member eu",
+                "waits for a worker: ",
+            ),
+        ];
+        for (cause, place, ending) in cases {
+            let mut job = v1::Job {
+                followed: vec![database("postgres"), database("shop")],
+                ..v1::Job::default()
+            };
+            cause(&mut job);
+            let health = Health {
+                jobs: Some(vec![job]),
+                ..Health::default()
+            };
+            let mut found = Problems::default();
+            health.followers(&mut found);
+            let what = &found.alerts[0].problem.what;
+            assert!(
+                what.contains(&format!("s of {place} of")) && what.ends_with(ending),
+                "{what}"
+            );
+        }
     }
 }

@@ -17,7 +17,8 @@ pub enum SourceState {
     NeedsAttention,
     /// It has backups, but no active schedule renews all of them.
     Unscheduled,
-    /// Active schedules renew all its backups, and it has no problem.
+    /// Active schedules renew all its backups, and it has no problem. A scratch source for restore
+    /// tests needs no backups.
     Protected,
 }
 
@@ -69,6 +70,14 @@ pub struct SourceStatus {
     pub problems: Vec<Problem>,
 }
 
+impl SourceStatus {
+    /// Returns whether the source only receives restore tests, and therefore has no backup.
+    #[must_use]
+    pub fn is_scratch(&self) -> bool {
+        self.state == SourceState::Protected && self.protected_until.is_none()
+    }
+}
+
 /// A cluster's health, by source.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HealthBySource {
@@ -87,7 +96,10 @@ impl Health {
         (bare.status.holds, bare.status.foreign_slots) = (Vec::new(), Vec::new());
         let common = bare.problems(now, None);
         let mut sources: Vec<SourceStatus> = (self.sources.iter())
-            .map(|source| self.narrowed(&bare, source).status_of(source, &common, now))
+            .map(|source| {
+                self.narrowed(&bare, source)
+                    .status_of(source, self, &common, now)
+            })
             .collect();
         sources.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
         let mut cluster = self.problems(now, None);
@@ -110,15 +122,27 @@ impl Health {
         health
     }
 
-    /// Evaluates the only source. `common` has the problems of the cluster itself.
-    fn status_of(&self, source: &v1::Source, common: &[Problem], now: Timestamp) -> SourceStatus {
+    /// Evaluates the only source, which was narrowed from `whole`. `common` has the problems of the
+    /// cluster itself.
+    fn status_of(
+        &self,
+        source: &v1::Source,
+        whole: &Self,
+        common: &[Problem],
+        now: Timestamp,
+    ) -> SourceStatus {
         let mut problems = self.problems(now, None);
+        let is_scratch = whole.is_scratch(&source.name);
+        if is_scratch {
+            let all = whole.problems(now, None);
+            problems.retain(|problem| all.contains(problem));
+        }
         let is_critical = problems.iter().any(|it| it.level == Level::Critical);
         problems.retain(|problem| !common.contains(problem));
         let protected_until = protected_until(source);
         let state = if is_critical {
             SourceState::AtRisk
-        } else if protected_until.is_none() {
+        } else if protected_until.is_none() && !is_scratch {
             SourceState::NoBackup
         } else if !problems.is_empty() {
             SourceState::NeedsAttention
@@ -322,5 +346,20 @@ mod tests {
         let whole = health.sources[1].protection[0].clone();
         health.sources[0].protection.push(whole);
         assert!(by_source(&health).sources[0].parts.is_empty());
+    }
+
+    #[test]
+    fn a_scratch_source_needs_no_backup() {
+        let mut health = healthy();
+        health.sources[1].protection.clear();
+        health.schedules.truncate(1);
+        assert_eq!(by_source(&health).sources[0].state, NoBackup);
+        health.schedules[0].restore_test = Some(v1::RestoreTest {
+            into_source: "shop".to_owned(),
+            ..v1::RestoreTest::default()
+        });
+        let found = by_source(&health);
+        assert!(found.cluster.is_empty() && found.sources.iter().all(|it| it.state == Protected));
+        assert!(found.sources[1].is_scratch() && found.sources[1].problems.is_empty());
     }
 }

@@ -202,7 +202,8 @@ fn findings(run: &DryRun) -> Markup {
     let (tone, title) = match (run.refused.len(), run.different.len()) {
         (0, 0) => (
             Tone::Ok,
-            "Dry run: nothing differs, nothing is refused".to_owned(),
+            "Dry run: nothing is refused, and every definition can be restored as it was"
+                .to_owned(),
         ),
         (0, 1) => (
             Tone::Warn,

@@ -16,15 +16,16 @@ pub(crate) fn tone(state: SourceState) -> Tone {
     }
 }
 
-pub(crate) fn state(state: SourceState) -> Markup {
-    let label = match state {
+pub(crate) fn state(source: &SourceStatus) -> Markup {
+    let label = match source.state {
         SourceState::AtRisk => "At risk",
         SourceState::NoBackup => "No backup",
         SourceState::NeedsAttention => "Needs attention",
         SourceState::Unscheduled => "Not scheduled",
+        SourceState::Protected if source.is_scratch() => "For restore tests",
         SourceState::Protected => "Protected",
     };
-    ui::status(tone(state), label)
+    ui::status(tone(source.state), label)
 }
 
 /// Names the backed-up parts, unless the whole source is backed up.
@@ -46,6 +47,7 @@ pub(crate) fn some_of(names: &[String]) -> String {
 pub(crate) fn exposure(source: &SourceStatus) -> Markup {
     html! {
         @if let Some(length) = source.exposure { "last " (ui::duration(length)) }
+        @else if source.is_scratch() { "nothing" }
         @else { "everything" }
         @if let Some(length) = source.exposure_without_gaps {
             small.others { "other tables: last " (ui::duration(length)) }

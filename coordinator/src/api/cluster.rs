@@ -13,6 +13,9 @@ use crate::core::Core;
 use crate::missing_worker::removal;
 use crate::notify::channel_state;
 
+/// The time without a response of the majority after which a leader no longer counts as one.
+const LEADER_SILENCE: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// The release that this node runs.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -113,9 +116,23 @@ pub(super) fn coordinators(core: &Core, status: &RaftStatus) -> Vec<v1::Coordina
     status.members.iter().map(view).collect()
 }
 
+/// Returns whether more than half of the voters answer.
+fn has_majority(coordinators: &[v1::Coordinator]) -> bool {
+    let voters = coordinators.iter().filter(|it| it.voter);
+    let (answering, silent): (Vec<_>, Vec<_>) = voters.partition(|it| it.silent_since.is_empty());
+    answering.len() > silent.len()
+}
+
 /// Returns this node's view of the cluster's status.
 pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
-    let raft = core.replica.status().await;
+    let mut raft = core.replica.status().await;
+    // Raft remembers its last leader until there is another.
+    let is_confirmed = raft
+        .quorum_acked_ago
+        .is_some_and(|ago| ago < LEADER_SILENCE);
+    if !is_confirmed && !has_majority(&coordinators(core, &raft)) {
+        raft.leader = None;
+    }
     let latency = core.replica.latency();
     let present = core.current_term.present();
     let now = core.env.clock.now();

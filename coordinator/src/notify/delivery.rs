@@ -21,6 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The backoff after a channel's first failure. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
+/// How long a resolved alert is repeated. Alertmanager asks for this, because it keeps alerts only
+/// in memory.
+const RESOLVED_REPEATS: Duration = Duration::from_secs(300);
 
 /// Starts the deliveries of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
@@ -75,7 +78,7 @@ async fn serve(core: Arc<Core>, name: ChannelName) -> ChannelName {
             // A leader without a quorum may have a successor, which sends the same message.
             Some(Some(delivery)) if core.replica.linearizable().await.is_ok() => {
                 let result = send(&core, &delivery.channel.definition, &delivery.messages).await;
-                pacing.note(delivery.queued, &result, core.env.clock.monotonic());
+                pacing.note(&delivery, &result, core.env.clock.monotonic());
                 record(&core, delivery, result).await;
             }
             Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
@@ -130,6 +133,8 @@ struct Pacing {
     rejections: usize,
     /// When open alerts are next sent to Alertmanager again.
     repeat_at: Duration,
+    /// The alerts that were resolved recently, each with the time until which it is repeated.
+    resolved: Vec<(Duration, Message)>,
 }
 
 impl Pacing {
@@ -165,7 +170,12 @@ impl Pacing {
             let unsent = BTreeSet::from_iter(channel.queue.iter().map(|it| it.notification));
             let firing = (ledger.open_notifications())
                 .filter(|it| channel.definition.covers(it) && !unsent.contains(&it.id));
-            let messages = Vec::from_iter(firing.map(|it| message(Status::Firing, it)));
+            let mut messages = Vec::from_iter(firing.map(|it| message(Status::Firing, it)));
+            // An alert that fires again has the same labels, and must not be resolved by a repeat.
+            let open = BTreeSet::from_iter(ledger.open_notifications().map(|it| &it.key));
+            (self.resolved)
+                .retain(|(until, it)| now < *until && !open.contains(&it.notification.key));
+            messages.extend(self.resolved.iter().map(|(_, it)| it.clone()));
             if !messages.is_empty() {
                 return Some(delivery(None, messages));
             }
@@ -187,7 +197,13 @@ impl Pacing {
         Some(delivery(Some(queued), vec![message(status, notification)]))
     }
 
-    fn note(&mut self, queued: Option<QueuedMessage>, result: &Result<(), Fault>, now: Duration) {
+    fn note(&mut self, delivery: &Delivery, result: &Result<(), Fault>, now: Duration) {
+        let queued = delivery.queued;
+        let is_alertmanager = delivery.channel.definition.kind == ChannelKind::Alertmanager;
+        if is_alertmanager && result.is_ok() && queued.is_some_and(|it| it.resolved) {
+            let repeats = |message: &Message| (now + RESOLVED_REPEATS, message.clone());
+            self.resolved.extend(delivery.messages.iter().map(repeats));
+        }
         let is_rejected = result.as_ref().is_err_and(|fault| !fault.is_retryable());
         if queued.is_none() && (result.is_ok() || is_rejected) {
             self.repeat_at = now + ALERT_REPEAT_INTERVAL;
@@ -258,7 +274,7 @@ mod tests {
                 return Vec::new();
             };
             let result = error.map_or(Ok(()), |code| Err(Fault::new(code, "no")));
-            self.pacing.note(delivery.queued, &result, now);
+            self.pacing.note(&delivery, &result, now);
             self.apply(NotifyChange::Attempt {
                 channel: delivery.channel.definition.name,
                 changed_at: delivery.channel.changed_at,
@@ -304,12 +320,13 @@ mod tests {
     }
 
     #[test]
-    fn alertmanager_gets_an_alert_again_for_as_long_as_it_fires() {
+    fn alertmanager_gets_an_alert_again_while_it_fires_and_for_a_while_afterwards() {
         let mut fixture = Fixture::new(ChannelKind::Alertmanager, &["a"]);
         let attempts = (0..150).filter(|&second| !fixture.attempt(second, None).is_empty());
         assert_eq!(Vec::from_iter(attempts), [0, 60, 120]);
         fixture.resolve(1);
-        assert_eq!(fixture.attempt(150, None), [(1, Status::Resolved)]);
-        assert_eq!(fixture.attempt(1000, None), []);
+        let resolved =
+            (150..1000).filter(|&it| fixture.attempt(it, None) == [(1, Status::Resolved)]);
+        assert_eq!(Vec::from_iter(resolved), [150, 180, 240, 300, 360, 420]);
     }
 }

@@ -1,7 +1,7 @@
 //! The notification watch opens a notification for each new alert of the cluster's health, and
 //! resolves those whose alert has ended. It proposes nothing while the two agree.
 
-use holdfast_client::{Alert, Event, Health};
+use holdfast_client::{Alert, Event, Health, Level};
 use holdfast_ledger::{Action, MAX_OPEN_NOTIFICATIONS, NotifyChange};
 use holdfast_proto::v1;
 use holdfast_types::{Fault, Notification, Timestamp};
@@ -22,6 +22,9 @@ const PAUSE_FACTOR: u32 = 20;
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 /// The most notifications that one command opens. The next round takes the rest.
 const MAX_OPENED: usize = 100;
+
+/// The ending of the key under which a warning is sent again when it becomes critical.
+const CRITICAL: &str = "/critical";
 
 /// Starts the notification watch of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
@@ -59,18 +62,30 @@ async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
         return Ok(());
     }
     let now = core.env.clock.now();
-    let alerts = health.alerts(now);
+    let mut alerts = health.alerts(now);
     let open: Vec<Notification> =
         (core.replica).read(|ledger| ledger.open_notifications().cloned().collect());
 
+    // An alert that has become critical since it was sent as a warning is sent again.
+    let is_warning =
+        |key: &str| (open.iter()).any(|it| it.key == key && it.level == Level::Warning.to_string());
+    let worse = alerts
+        .iter()
+        .filter(|it| it.problem.level == Level::Critical && is_warning(&it.key));
+    let worse = Vec::from_iter(worse.map(|alert| Alert {
+        key: format!("{}{CRITICAL}", alert.key),
+        ..alert.clone()
+    }));
+    alerts.extend(worse);
     // Health shows no failure while the next run is under way, but only a success ends one.
     let failing: Vec<String> = core.replica.read(|ledger| {
         let failing = ledger.schedules().filter(|it| it.failures_in_a_row > 0);
         (failing.map(|it| Event::Failed.schedule_key(it.id.0))).collect()
     });
     let current = BTreeSet::from_iter(alerts.iter().map(|alert| &alert.key).chain(&failing));
-    let (lasting, ended): (Vec<_>, Vec<_>) = (open.iter())
-        .partition(|it| current.contains(&it.key) || health.may_persist(&it.key, it.since));
+    let (lasting, ended): (Vec<_>, Vec<_>) = (open.iter()).partition(|it| {
+        current.contains(&it.key) || health.may_persist(it.key.trim_end_matches(CRITICAL), it.since)
+    });
     let capacity = MAX_OPEN_NOTIFICATIONS.saturating_sub(lasting.len());
     let mut keys = BTreeSet::from_iter(lasting.iter().map(|it| &it.key));
     let new = alerts.iter().filter(|&alert| keys.insert(&alert.key));

@@ -45,7 +45,12 @@ pub(super) struct Authority {
 impl Authority {
     pub(super) fn of(key: &ClusterKey) -> Result<Self, Fault> {
         let pair = key_pair(&key.authority_seed())?;
-        let params = authority_params(&format!("Holdfast cluster {}", key.id()));
+        let mut params = authority_params(&format!("Holdfast cluster {}", key.id()));
+        // Each signature differs, and Firefox refuses two certificates with one serial number.
+        let mut serial = [0; 16];
+        aws_lc_rs::rand::fill(&mut serial)
+            .map_err(|_| cannot_issue(rcgen::Error::RingUnspecified))?;
+        params.serial_number = Some(serial.to_vec().into());
         let certificate = params.self_signed(&pair).map_err(cannot_issue)?;
         Ok(Self {
             certificate: certificate.der().clone(),

@@ -328,3 +328,16 @@ async fn unusable_files_are_named() {
         "{fault}"
     );
 }
+
+#[test]
+fn no_two_certificates_of_an_authority_share_a_serial_number() {
+    let serial = || {
+        let (pem, _) = authority_of(&key(1)).expect("an authority");
+        let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).expect("PEM");
+        pem.parse_x509()
+            .expect("a certificate")
+            .raw_serial()
+            .to_vec()
+    };
+    assert_ne!(serial(), serial());
+}

@@ -111,3 +111,27 @@ async fn the_address_policy_applies_to_every_protocol() {
     }
     assert_eq!(hook.requests().len(), 0);
 }
+
+#[tokio::test]
+async fn a_receiver_that_is_gone_gets_nothing_but_a_test() {
+    let (env, hook) = (Env::system(), Webhook::start(410));
+    let settings = ChannelSettings {
+        url: Secret::new(hook.url()),
+        secret: Secret::new(SECRET),
+        mail_from: String::new(),
+        mail_to: Vec::new(),
+        ca_certificates: String::new(),
+    };
+    let to = Destination::new(ChannelKind::Webhook, &settings).expect("a destination");
+    let test = Message::test(ClusterId::default(), 1, env.clock.now());
+    let firing = Message {
+        status: holdfast_notify::Status::Firing,
+        ..test.clone()
+    };
+    let transport = NetworkTransport::new(env);
+    for (message, requests) in [(firing.clone(), 1), (firing, 1), (test, 2)] {
+        let fault = transport.send(&to, &[message]).await.expect_err("gone");
+        assert!(fault.message.contains("410"), "{fault}");
+        assert_eq!(hook.requests().len(), requests);
+    }
+}
