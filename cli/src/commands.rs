@@ -35,6 +35,7 @@ use crate::args::{Command, MemberAddress, RawAddress, TargetArgs};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::server_address::ProcessEnvironment;
+use crate::table_name::{split_name, table_in};
 
 /// Runs a command to completion.
 pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fault> {
@@ -125,24 +126,15 @@ fn print_resolved_time(context: &Context, what: &str, time: Option<AsOf>) {
 }
 
 fn wire_target(target: &TargetArgs) -> Result<v1::Target, Fault> {
-    let tables = target.table.iter().map(|table| table.parse::<TableName>());
+    let tables = target
+        .table
+        .iter()
+        .map(|table| split_name(table).join(".").parse::<TableName>());
     let tables = tables.map(|table| table.map(|table| table.to_string()));
     Ok(v1::Target {
         databases: target.database.clone(),
         tables: tables.collect::<Result<_, _>>()?,
     })
-}
-
-/// Qualifies a `pg_dump`-style table name, `orders` or `public.orders`, with its database. A name
-/// that already includes the database is unchanged.
-fn table_in(database: &str, table: &str) -> String {
-    let parts: Vec<&str> = table.split('.').collect();
-    match parts.as_slice() {
-        [_] => format!("{database}.public.{table}"),
-        [first, "*"] if *first == database => table.to_owned(),
-        [_, _] => format!("{database}.{table}"),
-        _ => table.to_owned(),
-    }
 }
 
 /// Parses the named members, or the address of the only member. `password` applies to members that

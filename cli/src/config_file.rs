@@ -4,7 +4,7 @@
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, Args, Command};
 use holdfast_env::decode_text;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use serde::Serialize;
 use std::error::Error;
 use std::ffi::OsString;
@@ -92,9 +92,7 @@ impl ConfigFile {
     /// Reads a file. [`ConfigFile::complete`] reports the errors in it.
     pub(crate) fn read(path: &str) -> Result<Self, Fault> {
         let name = format!("the configuration file {path}");
-        let bytes = std::fs::read(path).map_err(|error| {
-            Fault::new(ErrorCode::NotFound, format!("cannot read {name}: {error}"))
-        })?;
+        let bytes = crate::text_file::read_settings(path, &name)?;
         let directory = Path::new(path).parent().unwrap_or(Path::new(""));
         Ok(Self::parse(&decode_text(&name, bytes)?, directory))
     }

@@ -67,11 +67,15 @@ impl Exit {
         }
     }
 
-    /// Returns the exit code for a job that ended with this error. Corruption and full storage keep
-    /// their own codes, and all other errors map to a failed job.
+    /// Returns the exit code for a job that ended with this error. Corruption, full storage and the
+    /// rules for chains and times keep their own codes. All other errors map to a failed job.
     pub(crate) fn of_job(fault: &Fault) -> Self {
-        match Self::of(fault) {
-            exit @ (Self::Corrupted | Self::StorageFull) => exit,
+        match fault.code {
+            ErrorCode::Corrupted
+            | ErrorCode::StorageFull
+            | ErrorCode::ChainRule
+            | ErrorCode::NotCovered
+            | ErrorCode::HistoryGone => Self::of(fault),
             _ => Self::Failed,
         }
     }
@@ -112,6 +116,7 @@ mod tests {
     fn a_failed_job_tells_of_its_data() {
         let job = |code| Exit::of_job(&Fault::new(code, "x"));
         assert_eq!(job(ErrorCode::Corrupted), Exit::Corrupted);
+        assert_eq!(job(ErrorCode::HistoryGone), Exit::Precondition);
         assert_eq!(job(ErrorCode::NotFound), Exit::Failed);
     }
 }

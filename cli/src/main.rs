@@ -20,6 +20,7 @@ mod roles;
 mod rows;
 mod server_address;
 mod server_identity;
+mod table_name;
 mod text_file;
 mod typed_line;
 mod views;

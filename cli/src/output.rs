@@ -7,7 +7,7 @@ mod table;
 pub(crate) use progress::ProgressDisplay;
 pub(crate) use table::Table;
 
-use holdfast_types::Fault;
+use holdfast_types::{Fault, printable};
 use serde::Serialize;
 use std::io::{IsTerminal, Write};
 
@@ -51,7 +51,7 @@ impl Output {
         let text = if self.json {
             serde_json::to_string_pretty(value).unwrap_or_default()
         } else {
-            text()
+            printable_lines(&text())
         };
         line_out(&text);
     }
@@ -61,7 +61,7 @@ impl Output {
         let text = if self.json {
             serde_json::to_string(value).unwrap_or_default()
         } else {
-            text()
+            printable_lines(&text())
         };
         line_out(&text);
     }
@@ -69,7 +69,7 @@ impl Output {
     /// Prints a note for the user. Prints nothing with `--json`.
     pub(crate) fn note(self, text: impl AsRef<str>) {
         if !self.json {
-            line_err(text.as_ref());
+            line_err(&printable_lines(text.as_ref()));
         }
     }
 
@@ -81,7 +81,7 @@ impl Output {
     fn warning_text(self, text: &str) -> String {
         match self.json {
             true => serde_json::to_string(&WarningDocument { warning: text }).unwrap_or_default(),
-            false => text.to_owned(),
+            false => printable_lines(text),
         }
     }
 
@@ -100,10 +100,10 @@ impl Output {
             };
             return serde_json::to_string(&ErrorDocument { error }).unwrap_or_default();
         }
-        match hint {
+        printable_lines(&match hint {
             Some(hint) => format!("error: {}\nhint: {hint}", fault.message),
             None => format!("error: {}", fault.message),
-        }
+        })
     }
 
     /// Returns whether the user can be prompted.
@@ -115,6 +115,16 @@ impl Output {
     pub(crate) fn shows_bars(self) -> bool {
         !self.json && std::io::stderr().is_terminal()
     }
+}
+
+/// Escapes everything that a terminal would act on, except line breaks and tabs. All text passes
+/// through here, because any of it may quote a name that somebody else chose.
+pub(crate) fn printable_lines(text: &str) -> String {
+    let escape = |piece: &str| {
+        let line = piece.trim_end_matches(['\n', '\t']);
+        printable(line) + piece.strip_prefix(line).unwrap_or_default()
+    };
+    text.split_inclusive(['\n', '\t']).map(escape).collect()
 }
 
 /// Prints a line to stdout. A closed pipe (`holdfast job list | head`) is not an error.
@@ -151,6 +161,15 @@ mod tests {
         assert_eq!(
             Output::new(true).error_text(&fault),
             r#"{"error":{"code":"not-found","message":"job 7 does not exist","hint":"list them"}}"#
+        );
+    }
+
+    #[test]
+    fn no_text_controls_the_terminal() {
+        let fault = Fault::new(ErrorCode::NotFound, "no table \u{1b}[31m\u{202e}a\r").hint("b\tc");
+        assert_eq!(
+            Output::new(false).error_text(&fault),
+            "error: no table \\u{1b}[31m\\u{202e}a\\r\nhint: b\tc"
         );
     }
 }

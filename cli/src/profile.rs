@@ -45,7 +45,8 @@ impl Profile {
             let message = format!("cannot use the profile {path}: {reason}");
             Fault::new(ErrorCode::InvalidArgument, message).hint("remove it, and log in again")
         };
-        let read = std::fs::read(path).and_then(|bytes| Ok((bytes, std::fs::metadata(path)?)));
+        let read = holdfast_env::read_at_most(path, crate::text_file::MAX_TEXT_FILE_BYTES);
+        let read = read.and_then(|bytes| Ok((bytes, std::fs::metadata(path)?)));
         let (bytes, metadata) = match read {
             Ok(read) => read,
             Err(error) => {

@@ -1,13 +1,15 @@
 //! Reads small, hand-written text files with passwords, passphrases or addresses. They are UTF-8,
 //! with or without a byte-order mark, and may have any system's line endings.
 
-use holdfast_env::{Env, decode_shared_text, decode_text, without_mark};
+use holdfast_env::{Env, decode_shared_text, decode_text, read_at_most, without_mark};
 use holdfast_types::{ErrorCode, Fault};
 use std::io::{self, BufRead, Read, stdin};
 use std::sync::Arc;
 
 /// The maximum size of such a file, in bytes.
-const MAX_TEXT_FILE_BYTES: u64 = 1 << 20;
+pub(crate) const MAX_TEXT_FILE_BYTES: u64 = 1 << 20;
+/// The maximum size of a configuration file, in bytes.
+const MAX_SETTINGS_BYTES: u64 = 128 << 10;
 /// Quotation marks, including those of word processors.
 const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
@@ -59,7 +61,7 @@ pub(crate) async fn read_uri(env: &Env, file: &str) -> Result<String, Fault> {
 
 /// Reads a service or password file, which PostgreSQL's own clients also read.
 pub(crate) fn read_shared(file: &str) -> io::Result<String> {
-    let text = decode_shared_text("it", std::fs::read(file)?);
+    let text = decode_shared_text("it", read_at_most(file, MAX_TEXT_FILE_BYTES)?);
     text.map_err(|fault| io::Error::new(io::ErrorKind::InvalidData, fault))
 }
 
@@ -132,14 +134,23 @@ fn invalid(message: String) -> Fault {
 pub(crate) async fn read_file(env: &Env, path: String) -> Result<Vec<u8>, Fault> {
     let disk = Arc::clone(&env.disk);
     env.blocking(move || {
-        disk.read(&path).map_err(|error| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!("cannot read the file {path}: {error}"),
-            )
-        })
+        let read = disk.read(&path);
+        read.map_err(|error| unreadable(&format!("the file {path}"), &error))
     })
     .await
+}
+
+/// Reads a configuration file, which `name` describes.
+pub(crate) fn read_settings(path: &str, name: &str) -> Result<Vec<u8>, Fault> {
+    read_at_most(path, MAX_SETTINGS_BYTES).map_err(|error| unreadable(name, &error))
+}
+
+fn unreadable(name: &str, error: &io::Error) -> Fault {
+    let code = match error.kind() {
+        io::ErrorKind::FileTooLarge => ErrorCode::InvalidArgument,
+        _ => ErrorCode::NotFound,
+    };
+    Fault::new(code, format!("cannot read {name}: {error}"))
 }
 
 #[cfg(test)]
@@ -236,6 +247,18 @@ mod tests {
             if let Ok(text) = decode_text("f", content) {
                 uris(&text);
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn an_endless_file_is_refused() {
+        let passphrase = read_passphrase(&Env::system(), "/dev/zero", true)
+            .await
+            .map(drop);
+        for read in [passphrase, read_settings("/dev/zero", "it").map(drop)] {
+            let fault = read.expect_err("endless");
+            assert_eq!(fault.code, ErrorCode::InvalidArgument);
+            assert!(fault.message.contains("longer than"), "{fault}");
         }
     }
 }

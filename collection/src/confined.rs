@@ -4,23 +4,34 @@
 //! elsewhere, and the cluster can begin to require authentication while the store is open.
 
 use async_trait::async_trait;
-use futures::stream::BoxStream;
-use futures::{StreamExt, TryFutureExt, TryStreamExt};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use holdfast_env::{Env, PathUse};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
-    ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult,
+    Result,
 };
 use std::fmt::{self, Display};
+use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::directory_listing::list_directory;
+use crate::error::io_error;
+
+/// The depth below which no directory is listed. No object lies there, but links may form a loop.
+const MAX_DEPTH: usize = 10;
 
 /// A directory that checks the path of every operation.
 #[derive(Debug, Clone)]
 pub(crate) struct ConfinedStore {
     inner: Arc<LocalFileSystem>,
     directory: Arc<str>,
+    /// Whether the file system has refused a hard link.
+    lacks_links: Arc<AtomicBool>,
     env: Env,
 }
 
@@ -30,7 +41,32 @@ impl ConfinedStore {
         Self {
             inner: Arc::new(inner),
             directory: directory.into(),
+            lacks_links: Arc::default(),
             env: env.clone(),
+        }
+    }
+
+    /// Creates an object on a file system without hard links, such as exFAT. It still appears
+    /// whole, by a rename. But of two writers at the same moment, both may succeed.
+    async fn put_without_link(
+        &self,
+        location: &Path,
+        payload: PutPayload,
+        opts: PutOptions,
+    ) -> Result<PutResult> {
+        match self.inner.head(location).await {
+            Err(Error::NotFound { .. }) => {
+                let opts = PutOptions {
+                    mode: PutMode::Overwrite,
+                    ..opts
+                };
+                self.inner.put_opts(location, payload, opts).await
+            }
+            Err(error) => Err(error),
+            Ok(_) => Err(Error::AlreadyExists {
+                path: location.to_string(),
+                source: io::Error::from(io::ErrorKind::AlreadyExists).into(),
+            }),
         }
     }
 
@@ -48,6 +84,15 @@ impl ConfinedStore {
     }
 }
 
+/// Returns whether an error is how file systems refuse hard links.
+fn is_link_refused(error: &Error) -> bool {
+    /// `EPERM`. A lack of permission is `EACCES`.
+    const NOT_PERMITTED: i32 = 1;
+    io_error(error).is_some_and(|it| {
+        it.raw_os_error() == Some(NOT_PERMITTED) || it.kind() == io::ErrorKind::Unsupported
+    })
+}
+
 impl Display for ConfinedStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.inner.fmt(f)
@@ -63,7 +108,22 @@ impl ObjectStore for ConfinedStore {
         opts: PutOptions,
     ) -> Result<PutResult> {
         self.check(location).await?;
-        self.inner.put_opts(location, payload, opts).await
+        if opts.mode != PutMode::Create {
+            return self.inner.put_opts(location, payload, opts).await;
+        }
+        if !self.lacks_links.load(Ordering::Relaxed) {
+            match self
+                .inner
+                .put_opts(location, payload.clone(), opts.clone())
+                .await
+            {
+                Err(error) if is_link_refused(&error) => {
+                    self.lacks_links.store(true, Ordering::Relaxed)
+                }
+                other => return other,
+            }
+        }
+        self.put_without_link(location, payload, opts).await
     }
 
     async fn put_multipart_opts(
@@ -93,17 +153,35 @@ impl ObjectStore for ConfinedStore {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (store, prefix) = (self.clone(), prefix.cloned().unwrap_or_default());
-        let listing = async move {
-            store.check(&prefix).await?;
-            Ok(store.inner.list(Some(&prefix)))
-        };
-        listing.try_flatten_stream().boxed()
+        let first = (self.clone(), vec![prefix.cloned().unwrap_or_default()]);
+        let directories = stream::try_unfold(first, |(store, mut left)| async move {
+            let Some(prefix) = left.pop() else {
+                return Ok::<_, Error>(None);
+            };
+            let listed = store.list_with_delimiter(Some(&prefix)).await?;
+            if prefix.parts().count() < MAX_DEPTH {
+                left.extend(listed.common_prefixes);
+            }
+            let objects = stream::iter(listed.objects).map(Ok::<_, Error>);
+            Ok(Some((objects, (store, left))))
+        });
+        directories.try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.check(&prefix.cloned().unwrap_or_default()).await?;
-        self.inner.list_with_delimiter(prefix).await
+        let (root, prefix) = (
+            Arc::clone(&self.directory),
+            prefix.cloned().unwrap_or_default(),
+        );
+        self.check(&prefix).await?;
+        let listed = self
+            .env
+            .blocking(move || list_directory(&root, &prefix))
+            .await;
+        listed.map_err(|error| Error::Generic {
+            store: "LocalFileSystem",
+            source: error.into(),
+        })
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {

@@ -34,7 +34,7 @@ pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
         Error::InvalidPath { .. } | Error::UnknownConfigurationKey { .. } => {
             at(ErrorCode::InvalidArgument, &error.to_string())
         }
-        _ => match io_kind(error) {
+        _ => match io_error(error).map(io::Error::kind) {
             Some(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
                 fault_of(action, place, ResponseClass::Full, "")
             }
@@ -47,6 +47,10 @@ pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
                 "found a file where a directory was expected, or the reverse",
             )
             .hint("choose another location, or remove the conflicting file or directory"),
+            Some(kind @ (io::ErrorKind::InvalidFilename | io::ErrorKind::FileTooLarge)) => {
+                at(ErrorCode::FailedPrecondition, &kind.to_string())
+                    .hint("choose a shorter path, or another file system")
+            }
             // Everything else may be transient: network errors, busy disks, server restarts and
             // session renewals.
             _ => at(ErrorCode::Unavailable, &shortened(error.to_string())),
@@ -103,6 +107,11 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
             "the store is full",
             "free up space in the store",
         ),
+        ResponseClass::NotOffered if action == "writing" => (
+            ErrorCode::Unsupported,
+            "the store does not support this operation",
+            "Holdfast needs conditional writes (If-None-Match), which some stores lack, such as Backblaze B2: use another store",
+        ),
         ResponseClass::NotOffered => (
             ErrorCode::Unsupported,
             "the store does not support this operation",
@@ -135,12 +144,12 @@ pub(crate) fn is_refused_removal(fault: &Fault) -> bool {
     )
 }
 
-/// Returns the kind of the I/O error behind a store's error, if there is one.
-fn io_kind(error: &Error) -> Option<io::ErrorKind> {
+/// Returns the I/O error behind a store's error, if there is one.
+pub(crate) fn io_error(error: &Error) -> Option<&io::Error> {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = cause {
         if let Some(error) = error.downcast_ref::<io::Error>() {
-            return Some(error.kind());
+            return Some(error);
         }
         cause = error.source();
     }

@@ -138,7 +138,11 @@ impl CollectionStore {
         }
         let at = layout::data(path).join(object.name.as_str());
         let sealed = self.seal(&at, chunks, object.digest).await?;
-        let stored = self.put_framed(&at, sealed, Purpose::Data).await?;
+        let purpose = match kind {
+            ObjectKind::Catalog => Purpose::Metadata,
+            _ => Purpose::Data,
+        };
+        let stored = self.put_framed(&at, sealed, purpose).await?;
         Ok(ObjectRef {
             length: stored.length,
             digest: stored.digest,

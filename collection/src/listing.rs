@@ -66,12 +66,7 @@ impl CollectionStore {
     /// # Errors
     /// The store's error.
     pub async fn list_chains(&self) -> Result<Vec<LayerPath>, Fault> {
-        let mut directories = vec![Path::default()];
-        for level in 0..3 {
-            directories = self
-                .descend(directories, |name| is_full_component(level, name))
-                .await?;
-        }
+        let directories = self.list_fulls_below(Path::default()).await?;
         let expired = self.expired().await?;
         let fulls = directories
             .into_iter()
@@ -81,6 +76,17 @@ impl CollectionStore {
         self.finished(fulls.collect(), &known).await
     }
 
+    /// Lists the directories below `root` that are named after a full, oldest first.
+    pub(crate) async fn list_fulls_below(&self, root: Path) -> Result<Vec<Path>, Fault> {
+        let mut directories = vec![root];
+        for level in 0..3 {
+            directories = self
+                .descend(directories, |name| is_full_component(level, name))
+                .await?;
+        }
+        Ok(directories)
+    }
+
     /// Summarises the unexpired chains of the collection, oldest first. This takes one request per
     /// thousand layers and one per month that has fulls. Only chains that are missing from the
     /// index need more.
@@ -88,12 +94,7 @@ impl CollectionStore {
     /// # Errors
     /// The store's error.
     pub async fn summaries(&self) -> Result<Vec<ChainSummary>, Fault> {
-        let mut directories = vec![Path::default()];
-        for level in 0..3 {
-            directories = self
-                .descend(directories, |name| is_full_component(level, name))
-                .await?;
-        }
+        let directories = self.list_fulls_below(Path::default()).await?;
         let known = self.index(&Path::from(layout::INDEX)).await?;
         let mut chains: BTreeMap<&str, ChainSummary> = BTreeMap::new();
         for (path, line) in &known {
@@ -166,7 +167,10 @@ impl CollectionStore {
 
     /// Returns the finished layers in the index, with their ends. The index only speeds up
     /// listings, and callers look up the layers that it lacks.
-    async fn index(&self, directory: &Path) -> Result<BTreeMap<LayerPath, IndexLine>, Fault> {
+    pub(crate) async fn index(
+        &self,
+        directory: &Path,
+    ) -> Result<BTreeMap<LayerPath, IndexLine>, Fault> {
         let default_store = self.default_store();
         default_store
             .retrying(|| async {
@@ -333,6 +337,25 @@ impl CollectionStore {
         self.get_parsed(newest, parse).await
     }
 
+    /// Returns the newest full that is really there. A partial copy of a collection may lack the
+    /// pointer to it, or the full that the newest pointer names.
+    async fn find_newest_full(&self) -> Result<String, Fault> {
+        let expired = self.expired().await?;
+        for directory in self.list_fulls_below(Path::default()).await?.iter().rev() {
+            let path = LayerPath::full(directory.to_string());
+            if !expired.contains(&path.full) && self.has_manifest(&path).await? {
+                return Ok(path.full);
+            }
+        }
+        self.latest().await
+    }
+
+    /// Returns whether a layer's manifest is there, and is no empty placeholder.
+    pub(crate) async fn has_manifest(&self, path: &LayerPath) -> Result<bool, Fault> {
+        let found = self.default_store().head(&layout::manifest(path)).await?;
+        Ok(found.is_some_and(|meta| meta.size > 0))
+    }
+
     /// Resolves a user's choice: `LATEST`, a subdirectory, or a backup id.
     ///
     /// # Errors
@@ -366,7 +389,7 @@ impl CollectionStore {
     /// the directory of a full.
     pub async fn resolve_subdir(&self, text: &str) -> Result<String, Fault> {
         if text.eq_ignore_ascii_case(LATEST) {
-            return self.latest().await;
+            return self.find_newest_full().await;
         }
         let full = text.trim_matches('/');
         if !is_full_subdir(full) {

@@ -26,7 +26,7 @@ pub use check::HourCheck;
 pub use upload::{LogUpload, PackedObject};
 
 /// The directory of all logs.
-const LOG: &str = "log";
+pub(crate) const LOG: &str = "log";
 /// The directory of the objects that segments name.
 const DATA: &str = "data";
 /// The name of an hour's directory.
@@ -252,9 +252,6 @@ impl DatabaseLog {
     /// Returns the segments that continue the log from `start` without a gap, in order. With
     /// `until`, later segments than the first that reaches this time may be missing.
     ///
-    /// It lists the hours from the newest backwards, so its cost depends on the length of the run
-    /// and not on the age of the chain.
-    ///
     /// # Errors
     /// The store's error.
     pub async fn run_from(
@@ -262,27 +259,45 @@ impl DatabaseLog {
         start: u64,
         until: Option<Timestamp>,
     ) -> Result<Vec<SegmentId>, Fault> {
+        let listed = self.list_from(start, until).await?;
+        Ok(SegmentId::run_from(start, listed))
+    }
+
+    /// Lists at least the segments from `start` on. With `until`, it lists at least those up to that
+    /// time, and all around it.
+    ///
+    /// It lists the hours from the newest backwards, so its cost depends on the length of the run
+    /// and not on the age of the chain.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn list_from(
+        &self,
+        start: u64,
+        until: Option<Timestamp>,
+    ) -> Result<Vec<SegmentId>, Fault> {
         let mut hours = self.hours().await?;
-        if let Some(until) = until {
-            let last = until.format(HOUR);
-            hours.truncate(hours.partition_point(|hour| *hour <= last) + 1);
+        let last = until.map(|until| until.format(HOUR));
+        if let Some(last) = &last {
+            hours.truncate(hours.partition_point(|hour| hour <= last) + 1);
         }
         let mut found: Vec<SegmentId> = Vec::new();
         let mut had_start = false;
         for hour in hours.iter().rev() {
             found.extend(self.segments_of(hour).await?);
-            if !found.iter().any(|id| id.start <= start) {
+            let is_later = last.as_ref().is_some_and(|last| hour > last);
+            if is_later || !found.iter().any(|id| id.start <= start) {
                 continue;
             }
             let run = SegmentId::run_from(start, found.clone());
             let reached = run.last().map_or(start, |last| last.end);
             // Two writers may disagree about the hour. Look at one more before accepting a gap.
             if had_start || found.iter().all(|id| id.end <= reached) {
-                return Ok(run);
+                break;
             }
             had_start = true;
         }
-        Ok(SegmentId::run_from(start, found))
+        Ok(found)
     }
 
     /// Lists every segment, in order.

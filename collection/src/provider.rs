@@ -130,10 +130,15 @@ impl SystemStores {
     }
 
     fn open_directory(&self, path: &str) -> Result<Arc<dyn ObjectStore>, Fault> {
-        self.env
-            .disk
-            .create_shared_dir_all(path)
-            .map_err(|error| Self::fault("opening collection", path, error))?;
+        match self.env.disk.create_shared_dir_all(path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                let message = format!("{path} is a file, and a collection is a directory");
+                return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(
+                    "name the directory of the backups; a file from pg_dump needs pg_restore or psql",
+                ));
+            }
+            other => other.map_err(|error| Self::fault("opening collection", path, error))?,
+        }
         let store = LocalFileSystem::new_with_prefix(path)
             .map_err(|error| crate::error::fault("opening collection", path, &error))?;
         // An object is staged next to its final name, synced and then linked, so a half-written one
@@ -240,7 +245,7 @@ impl StoreProvider for SystemStores {
 
 /// Returns whether a file is a draft, `<name>#<digits>`, in which `object_store` stages an object
 /// before linking it to its name.
-fn is_draft(name: &str, prefix: &str) -> bool {
+pub(crate) fn is_draft(name: &str, prefix: &str) -> bool {
     name.starts_with(prefix)
         && name.rsplit_once('#').is_some_and(|(_, digits)| {
             !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())

@@ -75,7 +75,8 @@ struct Inner {
     env: Env,
 }
 
-/// The purpose of an object. Only data may use an archive storage class.
+/// The purpose of an object. Only rows may use another storage class. Backups read the others again,
+/// and they are too small for a class with a minimum size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Metadata,
@@ -358,6 +359,25 @@ impl CollectionStore {
 
     /// Reads a range of an object. Fails if the response or the object has an unexpected length.
     pub(crate) async fn get_range(
+        &self,
+        at: &Path,
+        stored: Option<u64>,
+        range: Range<u64>,
+    ) -> Result<Bytes, Fault> {
+        let read = self.get_range_as_asked(at, stored, range.clone()).await;
+        // Stores do not agree on the error for a range beyond the object's end.
+        if read
+            .as_ref()
+            .is_err_and(|fault| fault.code == ErrorCode::Unavailable)
+            && let Ok(meta) = within(CALL_DEADLINE, "reading", at, self.objects().head(at)).await
+            && meta.size <= range.start
+        {
+            return Err(self.own(damaged(at, "it is shorter than its manifest says")));
+        }
+        read
+    }
+
+    async fn get_range_as_asked(
         &self,
         at: &Path,
         stored: Option<u64>,

@@ -1,26 +1,13 @@
-//! Finds how far a chain's collected log reaches. It reads only the collection, so it works without
-//! the cluster that wrote the log.
-//!
-//! This decides whether the log reaches a point. Only the source can tell which objects it covers
-//! there.
+//! Lists a chain's collected log. It reads only the collection, so it works without the cluster that
+//! wrote the log.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use holdfast_collection::CollectionStore;
-use holdfast_format::Manifest;
-use holdfast_types::{DatabaseName, Fault, MemberName, RelationId, SegmentId, Timestamp};
+use holdfast_collection::{CollectionStore, DatabaseLog};
+use holdfast_format::{DatabaseRun, Manifest};
+use holdfast_types::{Fault, MemberName, RelationId, Timestamp};
 
 /// The number of databases that are listed at once.
 const AT_ONCE: usize = 8;
-
-/// The log that continues one database of a layer without a gap.
-#[derive(Debug)]
-pub(crate) struct DatabaseRun {
-    pub(crate) member: MemberName,
-    pub(crate) database: RelationId,
-    pub(crate) name: DatabaseName,
-    /// Empty if no log continues the layer.
-    pub(crate) segments: Vec<SegmentId>,
-}
 
 /// Lists the log after a layer for the databases that `is_wanted` selects. A log of all databases
 /// has no name there. With `until`, it may stop at the first segment that reaches this time.
@@ -41,23 +28,34 @@ pub(crate) async fn runs_after(
             }
             listings.push(async move {
                 let log = store.log(&layer.path, index, database).await?;
-                Ok::<_, Fault>(DatabaseRun {
-                    member: member.name.clone(),
-                    database,
-                    name: name.to_owned(),
-                    segments: log.run_from(start, until).await?,
-                })
+                list_run(&log, layer, (&member.name, database, name), start, until).await
             });
         }
     }
     stream::iter(listings).buffered(AT_ONCE).try_collect().await
 }
 
-/// Returns the latest time that all runs reach, if that is after the layer's end.
-pub(crate) fn reached_time(layer: &Manifest, runs: &[DatabaseRun]) -> Option<Timestamp> {
-    let until = |run: &DatabaseRun| run.segments.last().map(|last| last.until);
-    let earliest = runs.iter().map(until).min()?;
-    earliest.filter(|until| *until > layer.end.wall)
+async fn list_run(
+    log: &DatabaseLog,
+    layer: &Manifest,
+    (member, database, name): (&MemberName, RelationId, &str),
+    start: u64,
+    until: Option<Timestamp>,
+) -> Result<DatabaseRun, Fault> {
+    let run_of = |listed| DatabaseRun::new(member.clone(), (database, name), start, listed);
+    let mut run = run_of(log.list_from(start, until).await?);
+    if let Some(later) = run.unreachable_until() {
+        // A listing that races with the follower can miss a segment and see the next one.
+        let mut listed = log.list_from(start, until).await?;
+        listed.retain(|id| id.until <= later);
+        run = run_of(listed);
+    }
+    if let (Some(last), None) = (run.segments.last(), until) {
+        run.follows_layer = last.until > layer.ended_by().wall
+            || last.until > layer.history_until().wall
+                && log.segment(last).await?.gaps.base >= layer.end;
+    }
+    Ok(run)
 }
 
 /// Returns the latest position that all of a member's runs reach.
@@ -65,20 +63,4 @@ pub(crate) fn reached_position(member: &MemberName, runs: &[DatabaseRun]) -> Opt
     let own = runs.iter().filter(|run| run.member == *member);
     own.map(|run| run.segments.last().map(|last| last.end))
         .min()?
-}
-
-/// Describes the database whose log ends first, if any database has a log.
-pub(crate) fn shortest(runs: &[DatabaseRun]) -> Option<String> {
-    runs.iter().find(|run| !run.segments.is_empty())?;
-    let until = |run: &&DatabaseRun| run.segments.last().map(|last| last.until);
-    let run = runs.iter().min_by_key(until)?;
-    let whose = format!(
-        "database {} of member {}",
-        run.name.escape_debug(),
-        run.member
-    );
-    Some(match until(&run) {
-        Some(until) => format!("the collected log of {whose} ends at {until}"),
-        None => format!("no collected log of {whose} follows the backup before that time"),
-    })
 }

@@ -2,7 +2,7 @@
 
 use hdrhistogram::Histogram;
 use holdfast_env::Env;
-use holdfast_ledger::{Action, COMMAND_LEVEL, Command, Ledger, Outcome};
+use holdfast_ledger::{Action, Command, Ledger, Outcome};
 use holdfast_raft::{Leadership, Member, RaftNode, RaftStatus};
 use holdfast_types::{ErrorCode, Fault, NodeId, Timestamp};
 use std::fmt;
@@ -13,6 +13,9 @@ use tokio::sync::watch;
 
 use crate::access::call;
 use crate::change_log;
+
+/// The command level that brought the tagged encoding.
+pub(crate) const TAGGED_LEVEL: u32 = 1;
 
 /// The largest latency that the histogram resolves, in microseconds.
 const LONGEST_LATENCY_US: u64 = 60_000_000;
@@ -116,9 +119,9 @@ impl Replica {
         *self.older.lock().unwrap_or_else(PoisonError::into_inner) = older;
     }
 
-    /// Returns whether every coordinator is known to decode the commands of this release.
+    /// Returns whether every coordinator is known to decode the tagged encoding.
     pub(crate) fn all_decode(&self) -> bool {
-        self.is_upgraded() || self.members().len() == 1
+        self.decodes(TAGGED_LEVEL)
     }
 
     /// Returns a coordinator that has reported an earlier release.
@@ -219,10 +222,15 @@ impl Replica {
         Some((self.node.id(), self.node.cramped_since()?))
     }
 
-    /// Returns whether every coordinator supports this release's commands, so that the leader may
-    /// propose them.
+    /// Returns whether every coordinator supports the tagged encoding, so that the leader may
+    /// propose the commands that came with it.
     pub(crate) fn is_upgraded(&self) -> bool {
-        self.read(|ledger| ledger.command_level() >= COMMAND_LEVEL)
+        self.read(|ledger| ledger.command_level() >= TAGGED_LEVEL)
+    }
+
+    /// Returns whether every coordinator is known to decode the commands of a level.
+    pub(crate) fn decodes(&self, level: u32) -> bool {
+        self.read(|ledger| ledger.command_level() >= level) || self.members().len() == 1
     }
 
     /// Returns the leader, if one is known.

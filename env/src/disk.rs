@@ -58,7 +58,7 @@ pub trait Disk: Debug + Send + Sync {
     /// Returns the sorted names in a directory.
     fn list(&self, path: &str) -> io::Result<Vec<String>>;
 
-    /// Reads a whole small file.
+    /// Reads a whole small file. The real disk refuses one of more than 16 MiB.
     fn read(&self, path: &str) -> io::Result<Vec<u8>>;
 
     /// Replaces a file atomically and durably. After a crash it has either the old or the new

@@ -30,7 +30,7 @@ pub use log_limit::LogLimit;
 pub use net::{Connection, Listener, Net, Socket};
 pub use path_policy::{PathPolicy, PathUse};
 pub use peer::{Identity, PeerIdentity, PlaintextPolicy, is_loopback, is_loopback_host};
-pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet};
+pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet, read_at_most};
 #[cfg(feature = "redb")]
 pub use redb_backend::RedbFile;
 pub use text_file::{decode_shared_text, decode_text, without_mark};

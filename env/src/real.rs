@@ -197,6 +197,29 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
     Ok(resolved)
 }
 
+/// The size limit of the files that [`Disk::read`] reads whole.
+const MAX_SMALL_FILE_BYTES: u64 = 16 << 20;
+
+/// Reads a whole file of the real disk. It may be endless, like a device or a pipe.
+///
+/// # Errors
+/// [`io::ErrorKind::FileTooLarge`] if it has more than `limit` bytes, or the error of reading it.
+pub fn read_at_most(path: &str, limit: u64) -> io::Result<Vec<u8>> {
+    let file = fs::File::open(path)?;
+    // A buffer that grows would leave copies of a secret behind.
+    let length = file.metadata()?.len().min(limit).saturating_add(1);
+    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or_default());
+    io::Read::read_to_end(
+        &mut io::Read::take(file, limit.saturating_add(1)),
+        &mut bytes,
+    )?;
+    if bytes.len() as u64 > limit {
+        let message = format!("it is longer than {limit} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
+    }
+    Ok(bytes)
+}
+
 impl Disk for SystemDisk {
     fn open(&self, path: &str) -> io::Result<Arc<dyn BlockFile>> {
         let is_new = !Path::new(path).exists();
@@ -250,7 +273,7 @@ impl Disk for SystemDisk {
     }
 
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
-        fs::read(path)
+        read_at_most(path, MAX_SMALL_FILE_BYTES)
     }
 
     fn write_atomically(&self, path: &str, bytes: &[u8]) -> io::Result<()> {

@@ -3,7 +3,9 @@
 mod append;
 mod as_of;
 mod compaction;
+mod database_run;
 mod log;
+mod point;
 mod present;
 mod restore;
 mod ways;
@@ -15,6 +17,8 @@ use crate::manifest::Manifest;
 pub use append::AppendRequest;
 pub use as_of::RestorePoint;
 pub use compaction::Compaction;
+pub use database_run::DatabaseRun;
+pub use point::{ChosenPoint, PointRequest, describe_log_end, describe_unreachable_log};
 pub use restore::{MemberPlan, RestorePlan, RestoreRelation};
 
 /// A layer's manifest, with the digest and length of the manifest object.

@@ -40,7 +40,8 @@ mod wire;
 
 pub use catalog_file::CatalogFile;
 pub use chain::{
-    AppendRequest, Chain, Compaction, Layer, MemberPlan, RestorePlan, RestorePoint, RestoreRelation,
+    AppendRequest, Chain, ChosenPoint, Compaction, DatabaseRun, Layer, MemberPlan, PointRequest,
+    RestorePlan, RestorePoint, RestoreRelation, describe_log_end, describe_unreachable_log,
 };
 pub use entry::{Change, Entry};
 pub use envelope::{DataKey, Envelope, Frame, FramedObject};

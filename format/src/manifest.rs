@@ -101,7 +101,8 @@ pub struct Manifest {
     /// The databases that are held whole as of the end, sorted. Their tables may be created or
     /// dropped in later layers.
     pub complete: Vec<DatabaseName>,
-    /// The inclusive end of the layer, which also names it.
+    /// The inclusive end of the layer, which also names it. For a log-based source this is only an
+    /// upper bound, because it may come from a coordinator's clock: see [`Self::history_until`].
     pub end: Hlc,
     /// Whether every version since the start is kept.
     pub history: bool,
@@ -226,6 +227,16 @@ impl Manifest {
         members
             .filter_map(|member| member.complete_until)
             .fold(self.end, Ord::min)
+    }
+
+    /// Returns a time by which every database had ended. It is exact if there is only one.
+    #[must_use]
+    pub fn ended_by(&self) -> Hlc {
+        let mut databases = self.members.iter().flat_map(ManifestMember::databases);
+        match (databases.next(), databases.next()) {
+            (Some(_), None) => self.history_until(),
+            _ => self.end,
+        }
     }
 
     /// Narrows a target without patterns to the databases or tables that a member holds.

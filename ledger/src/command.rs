@@ -23,7 +23,9 @@ use crate::version_1;
 /// [`Action`] or [`ReportBody`]. The leader proposes a new command on its own only once every
 /// coordinator can read it (see [`Action::RaiseLevel`]). Until then, user requests that need it are
 /// refused (see [`Action::level`]).
-pub const COMMAND_LEVEL: u32 = 1;
+///
+/// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore.
+pub const COMMAND_LEVEL: u32 = 2;
 
 /// A change and the time of its proposal. Times serve display and retention, never safety.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -370,6 +372,13 @@ impl Action {
             }
             // Release 0.1.0 would report the missing verifier as damage.
             Self::PutUser { user, .. } if !user.has_password() => 1,
+            Self::SubmitJob { spec, .. }
+                if spec
+                    .job_options()
+                    .is_some_and(|it| !it.shortfalls.is_empty()) =>
+            {
+                2
+            }
             // No user requests these.
             Self::Reports { .. }
             | Self::FormerHoldReleased { .. }

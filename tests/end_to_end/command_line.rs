@@ -119,9 +119,9 @@ async fn bad_input_is_named_and_changes_nothing() {
         4,
         &["not after the end of the chain"],
     );
-    // One time is inside the full, which has no history. The other is after the last layer.
+    // One time is before the full, which has no history. The other is after the last layer.
     for (time, reason) in [
-        ("2020-01-01T00:00:00Z", "without revision_history"),
+        ("2020-01-01T00:00:00Z", "precedes the oldest backup"),
         ("2999-01-01T00:00:00Z", "no backup covers that time"),
     ] {
         cli.fails(

@@ -94,9 +94,21 @@ fn one_command_without_a_cluster() {
     let mut lines = output.stderr.lines().filter(|it| it.starts_with("next: "));
     let copy = lines.find_map(|line| line.find("INSERT INTO ").and_then(|at| line.get(at..)));
     server.psql("shop", copy.expect("a statement"));
+    let lost = "SELECT count(*) FROM orders WHERE status = 'lost'";
+    assert_eq!(server.psql("shop", lost), "42", "no live row is changed");
+    let update = lines.find_map(|line| line.find("UPDATE ").and_then(|at| line.get(at..)));
+    server.psql(
+        "shop",
+        &update
+            .expect("a second one")
+            .replace("<condition>", "live.status = 'lost'"),
+    );
     assert_eq!(orders(&server), before);
     let swap = lines.find_map(|line| line.find("BEGIN; ").and_then(|at| line.get(at..)));
-    server.psql("shop", swap.expect("another one"));
+    let last = server.psql("shop", "SELECT nextval('orders_id_seq')");
+    server.psql("shop", swap.expect("a third one"));
+    let own = "SELECT pg_sequence_last_value(pg_get_serial_sequence('orders', 'id'))";
+    assert_eq!(server.psql("shop", own), last, "no id is given out twice");
     let both = "SELECT to_regclass('orders'), to_regclass('orders_replaced')";
     assert_eq!(server.psql("shop", both), "orders|orders_replaced");
 

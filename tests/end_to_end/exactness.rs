@@ -12,6 +12,7 @@ mod follow_gaps;
 mod follow_limits;
 mod follow_scene;
 mod follow_slots;
+mod stories;
 mod trouble;
 mod truth;
 // Reuse the writers of the in-process exactness tests.
@@ -27,20 +28,24 @@ use std::time::Duration;
 use cluster::World;
 use truth::Truth;
 
-/// Every other seed also runs DDL. `HOLDFAST_EXACTNESS_SEEDS` sets the number of seeds, and
-/// `HOLDFAST_EXACTNESS_FIRST` the first one.
+/// Every other seed also runs DDL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restored_databases_are_the_truth_whatever_is_killed() {
+    for seed in seeds() {
+        run(seed, seed.is_multiple_of(2)).await;
+    }
+}
+
+/// Returns the seeds, and prints each. `HOLDFAST_EXACTNESS_SEEDS` sets their number, and
+/// `HOLDFAST_EXACTNESS_FIRST` the first one.
+fn seeds() -> impl Iterator<Item = u64> {
     let number = |name: &str, usual: u64| {
         let text = std::env::var(name).ok();
         text.map_or(usual, |text| text.parse().expect("a number"))
     };
     // CI has time for only one seed, so use one that runs DDL.
     let first = number("HOLDFAST_EXACTNESS_FIRST", 2);
-    for seed in first..first + number("HOLDFAST_EXACTNESS_SEEDS", 1) {
-        println!("seed {seed}");
-        run(seed, seed.is_multiple_of(2)).await;
-    }
+    (first..first + number("HOLDFAST_EXACTNESS_SEEDS", 1)).inspect(|seed| println!("seed {seed}"))
 }
 
 /// An incremental, full or history layer, and the position that it must match.

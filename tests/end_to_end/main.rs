@@ -16,6 +16,7 @@ mod exactness;
 mod faults;
 mod first_backup;
 mod health;
+mod mishaps;
 mod notifications;
 mod one_shot;
 mod operations;

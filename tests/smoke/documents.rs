@@ -30,6 +30,7 @@ last=
 for word do
   shift
   case "$last $word" in
+    "--as-of latest") ;;
     "--as-of "*) word=${AS_OF:-$word} ;;
     "--mvcc "*) word=$word@$MEMBER ;;
     "--member "*) word=${word%%=*}=$MEMBER ;;

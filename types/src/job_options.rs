@@ -43,6 +43,9 @@ pub struct JobOptions {
     pub uses_log: bool,
     /// For a restore, the collected log to apply after the newest layer.
     pub log_point: Option<LogPoint>,
+    /// For a restore of the newest state, the newer parts of the collection that it cannot reach.
+    /// Each becomes a problem of the job. Needs command level 2.
+    pub shortfalls: Vec<String>,
 }
 
 /// Exclusion patterns, in the syntax of [`NamePattern`].
@@ -86,6 +89,7 @@ pub(crate) enum StoredOption {
     RecoveryPoint(Millis),
     UsesLog,
     LogPoint(LogPoint),
+    Shortfalls(Vec<String>),
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -113,6 +117,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.recovery_point.map(StoredOption::RecoveryPoint),
             options.uses_log.then_some(StoredOption::UsesLog),
             options.log_point.map(StoredOption::LogPoint),
+            patterns(options.shortfalls, StoredOption::Shortfalls),
         ];
         all.into_iter().flatten().collect()
     }
@@ -136,6 +141,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::RecoveryPoint(limit) => options.recovery_point = Some(limit),
                 StoredOption::UsesLog => options.uses_log = true,
                 StoredOption::LogPoint(point) => options.log_point = Some(point),
+                StoredOption::Shortfalls(list) => options.shortfalls = list,
             }
         }
         options
@@ -299,6 +305,7 @@ mod tests {
                 patterns: Vec::new(),
                 is_upper_bound: true,
             }),
+            shortfalls: vec!["a layer".into()],
         }
     }
 

@@ -20,8 +20,8 @@ pub(crate) struct ExactnessArguments {
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(14..=18))]
     version: u32,
     /// Back up and restore a version 15 server through a cluster of real processes, which are
-    /// killed, frozen and disconnected meanwhile. Even seeds also alter the tables. Takes about a
-    /// minute per seed
+    /// killed, frozen and disconnected meanwhile. Even seeds also alter the tables. Takes about two
+    /// minutes per seed
     #[arg(long, conflicts_with = "version")]
     cluster: bool,
 }
@@ -31,8 +31,11 @@ const WITHIN: [&str; 2] = [
     "exactness::random::full_incremental_and_history_are_exact_while_writers_run",
     "member_restore::instants::an_instant_is_what_was_or_is_refused_by_name",
 ];
-/// The test with a cluster, in the end-to-end suite.
-const THROUGH: [&str; 1] = ["exactness::restored_databases_are_the_truth_whatever_is_killed"];
+/// The tests with real processes, in the end-to-end suite.
+const THROUGH: [&str; 2] = [
+    "exactness::restored_databases_are_the_truth_whatever_is_killed",
+    "exactness::stories::",
+];
 
 /// Runs the tests with the given seeds. They print each seed and fail at the first difference. The
 /// server dominates their run time, so they use the build of `cargo test`.

@@ -132,13 +132,19 @@ async fn run_by_cluster(
         encryption,
         ..request(arguments, source, into, start_chain)?
     };
+    let is_full = request.layer == Some(v1::submit_backup_request::Layer::Full(true));
+    let name = request.source.clone();
     let submitted = api.submit_backup(request).await.map_err(without_cluster)?;
     let job = submitted.job;
     announce(context, submitted, detach);
     if detach {
         return Ok(Exit::Ok);
     }
-    follow_to_end(context, &api, job).await
+    let exit = follow_to_end(context, &api, job).await?;
+    if is_full {
+        super::hold::note_unscheduled(context, &api, &name).await;
+    }
+    Ok(exit)
 }
 
 /// Runs the backup in this process.

@@ -27,3 +27,24 @@ pub(super) async fn run(context: &Context, command: HoldCommand) -> Result<Exit,
     context.output.result(&view, || view.text());
     Ok(Exit::Ok)
 }
+
+/// Names the holds that a source keeps although it has no schedule. They would otherwise retain its
+/// WAL unnoticed.
+pub(super) async fn note_unscheduled(context: &Context, api: &dyn ControlApi, source: &str) {
+    // The command has succeeded, so an error here must not fail it.
+    let (Ok(status), Ok(listed)) = (api.cluster_status().await, api.list_schedules().await) else {
+        return;
+    };
+    if listed.schedules.iter().any(|it| it.source == source) {
+        return;
+    }
+    let is_kept = |hold: &&v1::Hold| {
+        hold.source == source && !hold.chain.is_empty() && hold.state == "active"
+    };
+    for hold in status.holds.iter().filter(is_kept) {
+        context.output.note(format!(
+            "source {source} keeps its log for incrementals of the chain {}, and no schedule takes them; to end that: holdfast hold drop {}",
+            hold.chain, hold.id
+        ));
+    }
+}

@@ -2,6 +2,7 @@
 
 mod choice;
 mod destination;
+mod later_log;
 mod table_names;
 
 use holdfast_client::{ControlApi, Zone, v1};
@@ -33,6 +34,9 @@ const NO_CLUSTER_HINT: &str =
 
 /// The default chain.
 const LATEST: &str = "LATEST";
+
+/// The number of older chains that are tried with the given keys.
+const MAX_OLDER_CHAINS: usize = 32;
 
 /// The arguments of a restore command.
 struct RestoreInvocation {
@@ -170,6 +174,7 @@ async fn run_by_cluster(context: &Context, mut request: RestoreInvocation) -> Re
     let api = context.client().map_err(without_cluster)?;
     let completing = request.complete_tables(context, &api);
     completing.await.map_err(without_cluster)?;
+    request.offer_later_log(context, &api).await;
     let (is_dry, detach) = (request.arguments.dry_run, request.arguments.detach);
     let request = request.wire()?;
     if is_dry {
@@ -234,7 +239,8 @@ async fn restore(
     let opening = Destination::open(context, server, &request);
     let Destination { server, database } = Box::pin(opening).await?;
     let submit = async |cluster: &LocalCluster, source: String| {
-        let request = request.decided(context, cluster.api(), &database).await?;
+        let mut request = request.decided(context, cluster.api(), &database).await?;
+        request.offer_later_log(context, cluster.api()).await;
         let submitted = cluster.api().submit_restore(request.onto(source)?).await?;
         let job = submitted.job;
         announce(context, submitted, false);
@@ -303,6 +309,37 @@ impl RestoreInvocation {
         }
     }
 
+    /// Describes the chain to restore. If the keys do not open the newest one and a time is given,
+    /// describes the newest that they do open.
+    async fn show_chain(&self, api: &dyn ControlApi) -> Result<v1::ShowBackupResponse, Fault> {
+        let show = |subdir: &str| {
+            api.show_backup(v1::ShowBackupRequest {
+                as_of: String::new(),
+                ..self.chain(subdir)
+            })
+        };
+        let fault = match show(&self.arguments.subdir).await {
+            Err(fault) if self.may_read_older(&fault) => fault,
+            other => return other,
+        };
+        let request = v1::ListBackupsRequest {
+            collection: self.from.0.clone(),
+            ..v1::ListBackupsRequest::default()
+        };
+        let chains = api.list_backups(request).await.unwrap_or_default().chains;
+        for chain in chains.iter().rev().skip(1).take(MAX_OLDER_CHAINS) {
+            if let Ok(shown) = show(&chain.subdir).await {
+                return Ok(shown);
+            }
+        }
+        Err(fault)
+    }
+
+    /// Returns whether an older chain may serve the restore, although the newest gave an error.
+    fn may_read_older(&self, fault: &Fault) -> bool {
+        self.arguments.as_of.is_some() && self.arguments.subdir == LATEST && !fault.is_retryable()
+    }
+
     /// Returns the member to restore: the chosen one, or the only one in the backup. The
     /// destination is registered under that name.
     async fn member(&self, api: &dyn ControlApi) -> Result<String, Fault> {
@@ -315,7 +352,7 @@ impl RestoreInvocation {
                 ));
             }
         }
-        let shown = api.show_backup(self.chain(&self.arguments.subdir)).await?;
+        let shown = self.show_chain(api).await?;
         let from = place_of(&self.from.0);
         let tables = shown.layers.into_iter().flat_map(|layer| layer.tables);
         let mut members: BTreeSet<_> = tables.map(|table| table.member).collect();

@@ -1,7 +1,9 @@
 //! `holdfast schedule`.
 
-use holdfast_client::{ControlApi, find_schedules, schedule_to_run, v1};
+use holdfast_client::{ControlApi, find_schedules, has_recovery_point, schedule_to_run, v1};
+use holdfast_source::MemberCheck;
 use holdfast_types::{ErrorCode, Fault};
+use std::time::Duration;
 
 use super::{print_resolved_time, shown, wire_target};
 use crate::args::{
@@ -13,6 +15,9 @@ use crate::exit::Exit;
 use crate::keys;
 use crate::server_address::is_server_address;
 use crate::views::{ControlledScheduleView, ScheduleView, SchedulesView};
+
+/// How long the command waits for the members, after it has created a schedule.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<Exit, Fault> {
     let api = context.client()?;
@@ -39,6 +44,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
                 ));
             }
             check_restore_test_kept(prove.as_deref(), &made.schedules)?;
+            warn_of_broken_promise(context, &api, &made.schedules).await;
             let view = SchedulesView::from(made.schedules);
             context.output.result(&view, || view.text());
             return Ok(Exit::Ok);
@@ -111,7 +117,38 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             texts.join("\n")
         }),
     }
+    if let (Some(dropped), "drop") = (found.last(), verb) {
+        super::hold::note_unscheduled(context, &api, &dropped.source).await;
+    }
     Ok(Exit::Ok)
+}
+
+/// Warns if new schedules have a recovery point that a member cannot keep.
+async fn warn_of_broken_promise(
+    context: &Context,
+    api: &dyn ControlApi,
+    schedules: &[v1::Schedule],
+) {
+    let Some(schedule) = schedules.iter().find(|it| has_recovery_point(it)) else {
+        return;
+    };
+    let checking = api.check_source(v1::CheckSourceRequest {
+        name: schedule.source.clone(),
+        ..v1::CheckSourceRequest::default()
+    });
+    // Without an answer, the first backup reports it as a problem.
+    let Ok(Ok(checked)) = tokio::time::timeout(CHECK_TIMEOUT, checking).await else {
+        return;
+    };
+    for member in checked.members {
+        let report: MemberCheck = serde_json::from_str(&member.report).unwrap_or_default();
+        if let Some(why) = report.why_no_log {
+            context.output.warning(&format!(
+                "warning: a backup of member {} needs snapshot mode, which keeps no recovery point: {why}",
+                member.name
+            ));
+        }
+    }
 }
 
 /// Fails if a coordinator of an earlier release has ignored `--prove`.

@@ -90,7 +90,7 @@ async fn read_stdin(context: &Context) -> Result<String, Fault> {
     })?;
     if text.len() as u64 > MAX_TEXT {
         return Err(Fault::new(
-            ErrorCode::ResourceExhausted,
+            ErrorCode::InvalidArgument,
             format!("the statements are longer than {MAX_TEXT} bytes"),
         ));
     }

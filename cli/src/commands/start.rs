@@ -7,7 +7,9 @@ use holdfast_metrics::MetricsServer;
 use holdfast_node::{LogFormat, init_logging};
 use holdfast_sql::{Access, CertificateFiles, SqlOptions, SqlServer};
 use holdfast_types::{ErrorCode, Fault, WorkerId};
-use std::os::unix::net::UnixDatagram;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use crate::args::{NodeRole, StartArgs};
@@ -385,6 +387,17 @@ impl RunningRoles {
 fn notify_systemd_ready() {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET") {
         // If the message is lost, systemd abandons the start and reports it.
-        let _ = UnixDatagram::unbound().and_then(|it| it.send_to(b"READY=1", socket));
+        let _ = socket_address(&socket)
+            .and_then(|to| UnixDatagram::unbound()?.send_to_addr(b"READY=1", &to));
     }
+}
+
+/// Reads the address of a Unix socket. One that starts with `@` is in Linux's abstract namespace.
+fn socket_address(text: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = text.as_encoded_bytes().strip_prefix(b"@") {
+        use std::os::linux::net::SocketAddrExt;
+        return SocketAddr::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(text)
 }

@@ -43,7 +43,8 @@ impl ProgressDisplay {
         self.bar.set_prefix(format!("{} {}", job.kind, job.id));
         self.bar
             .set_position((job.fraction_completed.clamp(0.0, 1.0) * BAR_STEPS as f64) as u64);
-        self.bar.set_message(moving_text(job));
+        self.bar
+            .set_message(holdfast_types::printable(&moving_text(job)));
         if self.output.shows_bars() {
             return;
         }

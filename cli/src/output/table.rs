@@ -1,5 +1,6 @@
 //! Plain tables with aligned columns and no borders, readable by both people and `awk`.
 
+use holdfast_types::printable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -25,7 +26,13 @@ impl Table {
         self.rows.push(
             cells
                 .into_iter()
-                .map(|cell| if cell.is_empty() { "-".into() } else { cell })
+                .map(|cell| {
+                    if cell.is_empty() {
+                        "-".into()
+                    } else {
+                        printable(&cell)
+                    }
+                })
                 .collect(),
         );
     }
@@ -45,7 +52,7 @@ impl Table {
             let cells = names
                 .iter()
                 .map(|name| map.get(*name).map_or("-", String::as_str));
-            row.extend(cells.map(str::to_owned));
+            row.extend(cells.map(printable));
         }
     }
 

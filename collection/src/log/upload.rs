@@ -43,7 +43,7 @@ impl LogUpload {
             length: self.stored.length,
             digest: self.stored.digest,
         };
-        let putting = self.store.put_framed(&self.at, framed, Purpose::Data);
+        let putting = self.store.put_framed(&self.at, framed, Purpose::Metadata);
         putting.await.map(drop)
     }
 }

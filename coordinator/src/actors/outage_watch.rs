@@ -32,11 +32,12 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 
 fn news(core: &Core, term: &LeaderTerm) -> Vec<Action> {
     let (replica, now) = (&core.replica, core.env.clock.now());
+    let higher = replica.read(Ledger::command_level) + 1..=COMMAND_LEVEL;
+    if let Some(level) = higher.rev().find(|level| all_read(core, *level)) {
+        return vec![Action::RaiseLevel { level }];
+    }
     if !replica.is_upgraded() {
-        let raise = Action::RaiseLevel {
-            level: COMMAND_LEVEL,
-        };
-        return Vec::from_iter(all_read(core, COMMAND_LEVEL).then_some(raise));
+        return Vec::new();
     }
     replica.read(|ledger| {
         let jobs = ledger.unsettled_jobs().filter(|job| job.may_wait());

@@ -2,7 +2,10 @@
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::{BackupId, ChainSummary, CollectionStore, VerifyReport};
-use holdfast_format::{Layer, LayerRelation, Manifest, ManifestEntry, ManifestMember};
+use holdfast_format::{
+    Layer, LayerRelation, Manifest, ManifestEntry, ManifestMember, PointRequest,
+    describe_unreachable_log,
+};
 use holdfast_ledger::LayerRecord;
 use holdfast_proto::v1;
 use holdfast_types::{
@@ -12,7 +15,7 @@ use holdfast_types::{
 use std::collections::BTreeMap;
 
 use super::log_windows::{log_end, log_windows};
-use crate::collected_log::{reached_position, reached_time, runs_after};
+use crate::collected_log::{reached_position, runs_after};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::location::Collection;
 use crate::read_keys::ReadKeys;
@@ -27,7 +30,7 @@ pub(super) async fn list(
     let collection = Collection::to_restore(core, &request.collection, &[])?;
     let store = core.open_existing(&collection).await?;
     let listing = async {
-        let latest = match store.latest().await {
+        let latest = match store.resolve_subdir("LATEST").await {
             Ok(latest) => Some(latest),
             Err(fault) if fault.code == ErrorCode::NotFound => None,
             Err(fault) => return Err(fault),
@@ -208,11 +211,13 @@ pub(super) async fn show_chain(
     let open = keys.open(core, &collection, &store, &chosen.full).await?;
     let store = open.store;
     let chain = core.bounded(&what, store.load_chosen(&chosen)).await?;
-    let mut problems: Vec<String> = chain
-        .broken()
-        .iter()
-        .map(|(_, fault)| fault.to_string())
-        .collect();
+    let mut problems: Vec<String> = match chosen.last {
+        Some(_) => (chain.broken().iter().map(|(_, fault)| fault.to_string())).collect(),
+        None => {
+            let lost = core.bounded(&what, store.lost_layers(&chain)).await?;
+            lost.iter().map(|it| it.fault.to_string()).collect()
+        }
+    };
     let as_of = match request.as_of.as_str() {
         "" => Ok(None),
         text => match text.parse::<AsOf>()?.resolve(core.env.clock.now()) {
@@ -256,8 +261,14 @@ pub(super) async fn show_chain(
             Err(fault) if fault.code == ErrorCode::NotFound => Vec::new(),
             other => other?,
         };
-        let until = reached_time(newest, &runs);
-        restorable.extend(until.map(|until| format!("({}, {until}]", newest.end.wall)));
+        let latest = chain.choose_point(&PointRequest::Latest, &runs)?;
+        let until = latest.at.time().filter(|_| !latest.segments.is_empty());
+        let after = newest.ended_by().wall;
+        restorable.extend(until.map(|until| match after < until {
+            true => format!("({after}, {until}]"),
+            false => until.to_string(),
+        }));
+        problems.extend(describe_unreachable_log(&runs, until.unwrap_or(after)));
     }
     let mut windows = Vec::new();
     if request.log_windows {

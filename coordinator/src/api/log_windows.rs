@@ -41,7 +41,7 @@ pub(super) async fn log_windows(
             for (id, database) in databases {
                 logs.entry((index, id)).or_default().push(WindowStart {
                     layer,
-                    limit: layers.get(number + 1).map(|next| next.end.wall),
+                    limit: layers.get(number + 1).map(|next| next.ended_by().wall),
                     member: &member.name,
                     database,
                     position,
@@ -69,7 +69,7 @@ pub(super) async fn log_end(
     let windows = log_windows(store, &[layer]).await?;
     let end = |it: &v1::LogWindow| restorable_without_gap(&it.end, &it.gaps, it.gaps_total);
     let end = windows.iter().map(end).min().flatten();
-    Ok(end.filter(|end| *end > layer.end.wall))
+    Ok(end.filter(|end| *end > layer.ended_by().wall))
 }
 
 /// Returns one database's windows, each with the end of its layer.
@@ -89,8 +89,8 @@ async fn of_database(
     let mut windows = Vec::new();
     for start in starts {
         let run = run_until(&segments, start.position, start.limit);
-        let (reached, gaps) = read_end(&log, start.layer.end, &run).await?;
-        let after = start.layer.end.wall;
+        let (reached, gaps) = read_end(&log, start.layer, &run).await?;
+        let after = start.layer.ended_by().wall;
         let end = start.limit.map_or(reached, |limit| limit.min(reached));
         let window = v1::LogWindow {
             member: start.member.to_string(),
@@ -110,25 +110,25 @@ fn run_until(all: &[SegmentId], position: u64, limit: Option<Timestamp>) -> Vec<
     SegmentId::run_from(position, last.map_or(later, |at| &later[..=at]).to_vec())
 }
 
-/// Returns the last time of a run whose gaps are known for the layer that ends at `base`, and those
+/// Returns the last time of a run whose gaps are known for the layer `base`, and those
 /// gaps. Gaps that refer to an older layer include them.
 async fn read_end(
     log: &DatabaseLog,
-    base: Hlc,
+    base: &Manifest,
     run: &[SegmentId],
 ) -> Result<(Timestamp, SegmentGaps), Fault> {
-    let (mut until, mut description) = (base.wall, None);
+    let (mut until, mut description) = (base.ended_by().wall, None);
     for id in run.iter().rev().take(MAX_READS) {
         let segment = log.segment(id).await?;
         // Segments with the same description have the same gaps.
         if description.as_ref() != Some(&segment.description) {
             (until, description) = (id.until, Some(segment.description));
         }
-        if segment.gaps.base <= base {
+        if segment.gaps.base <= base.end {
             return Ok((until, segment.gaps));
         }
     }
-    Ok((base.wall, SegmentGaps::default()))
+    Ok((base.ended_by().wall, SegmentGaps::default()))
 }
 
 /// Builds a window with the gaps that begin before its end.

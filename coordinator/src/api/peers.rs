@@ -6,7 +6,7 @@
 //! cost of a poll is independent of the number of sources, workers and jobs.
 
 use futures::future::{BoxFuture, join_all};
-use holdfast_ledger::COMMAND_LEVEL;
+
 use holdfast_proto::v1;
 use holdfast_raft::{Member, NodeReport};
 use holdfast_types::{NodeId, Timestamp};
@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::core::Core;
+use crate::replica::TAGGED_LEVEL;
 
 /// The interval between two rounds of polls.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -85,13 +86,13 @@ impl Peers {
         peer.silent_since
     }
 
-    /// Returns a coordinator of an earlier release, with the command level that it supports. One
+    /// Returns a coordinator of release 0.1.0, with the command level that it supports. One
     /// that has never responded is ignored, because its release is unknown.
     fn older(&self) -> Option<(NodeId, u32)> {
         let peers = self.lock();
         let answered = peers.iter().filter(|(_, peer)| peer.has_answered);
         let levels = answered.map(|(node, peer)| (*node, peer.report.command_level));
-        let older = levels.filter(|(_, level)| *level < COMMAND_LEVEL);
+        let older = levels.filter(|(_, level)| *level < TAGGED_LEVEL);
         older.min_by_key(|(_, level)| *level)
     }
 
@@ -207,10 +208,10 @@ mod tests {
         };
         assert_eq!(peers.failed(NodeId(2), at(10)), None);
         assert_eq!(peers.older(), None, "it may be of any");
-        peers.answered(NodeId(2), at(12), reads(COMMAND_LEVEL));
+        peers.answered(NodeId(2), at(12), reads(TAGGED_LEVEL));
         peers.answered(NodeId(3), at(12), reads(0));
         assert_eq!(peers.older(), Some((NodeId(3), 0)));
-        peers.answered(NodeId(3), at(14), reads(COMMAND_LEVEL));
+        peers.answered(NodeId(3), at(14), reads(TAGGED_LEVEL));
         assert_eq!(peers.older(), None);
     }
 }

@@ -1,5 +1,6 @@
 //! The submission of backups.
 
+mod beside_schedule;
 mod hold;
 
 use holdfast_collection::CollectionStore;
@@ -13,6 +14,7 @@ use holdfast_types::{
     SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir, incremental_subdir,
 };
 
+use self::beside_schedule::fit_to_schedule;
 use self::hold::hold_of;
 use super::target::read_target;
 use super::{
@@ -109,13 +111,17 @@ pub(crate) async fn submit_scheduled(
         });
     }
     let into = Collection::to_write(core, &request.into, &request.more_into)?;
-    let parsed = BackupRequest {
+    let mut parsed = BackupRequest {
         former,
         ..read(request, into)?
     };
     let (cluster, source) = core
         .replica
         .read(|ledger| identify(ledger, &parsed.source))?;
+    let note = match key.as_ref().is_some_and(RequestKey::is_of_a_run) {
+        true => None,
+        false => fit_to_schedule(core, &mut parsed, source.kind)?,
+    };
     check_capabilities(source.kind, &parsed)?;
     // Take the time before reading the chain, so that any later write to it is detected when the
     // job is proposed.
@@ -159,7 +165,7 @@ pub(crate) async fn submit_scheduled(
     let submitted = propose(core, JobSpec::Backup(spec), parsed.request, now).await?;
     Ok(AcceptedBackup {
         response: v1::SubmitJobResponse {
-            notes: layer.note.into_iter().collect(),
+            notes: note.into_iter().chain(layer.note).collect(),
             ..submitted
         },
         opened_by: layer.opened_by,

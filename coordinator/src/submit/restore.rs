@@ -6,24 +6,24 @@ mod members;
 mod names;
 mod read_chain;
 mod scratch;
+mod shortfalls;
 
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, ChainKey, ErrorCode, Fault, Globals, JobKind, JobOptions, JobSpec, Locality, Position,
-    RequestKey, RestoreOptions, RestoreSpec, SourceKind, SourceName, SourceRecord, TableName,
-    Target, Timestamp,
+    AsOf, ChainKey, ErrorCode, Fault, Globals, JobKind, JobOptions, JobSpec, Locality, RequestKey,
+    RestoreOptions, RestoreSpec, SourceKind, SourceName, SourceRecord, TableName, Target,
+    Timestamp,
 };
 use std::collections::BTreeSet;
 
 use self::free_names::free_names;
-use self::from_log::LogCoverage;
-use self::members::{
-    MemberMapping, check_missing, choose, map_members, member_of_log, read_choices,
-};
+
+use self::members::{MemberMapping, check_missing, choose, map_members, read_choices};
 use self::names::NewNames;
-use self::read_chain::{RestoreChain, find_chain};
+use self::read_chain::find_chain;
 pub(crate) use self::scratch::{ScratchRestore, submit_scratch_restore};
+use self::shortfalls::find_shortfalls;
 use super::{
     backup::identify, catch_up, earlier_job, execution_locality, job_options, own_key, part_size,
     propose, target::read_target,
@@ -54,6 +54,13 @@ struct RestoreRequest {
     members: Vec<MemberMapping>,
     execution_locality: Locality,
     keys: ReadKeys,
+}
+
+impl RestoreRequest {
+    /// Returns whether the user named the chain to read.
+    fn names_chain(&self) -> bool {
+        !self.subdir.eq_ignore_ascii_case("LATEST")
+    }
 }
 
 fn given(text: String) -> Option<String> {
@@ -217,7 +224,9 @@ pub(crate) async fn restore_spec(
     catch_up(core).await?;
     let from = Collection::to_restore(core, &request.from, &request.more_from)?;
     let parsed = read(request, from)?;
-    resolve(core, &parsed, core.env.clock.now()).await
+    let (spec, mut notes) = resolve(core, &parsed, core.env.clock.now()).await?;
+    notes.extend(spec.job_options.shortfalls.iter().cloned());
+    Ok((spec, notes))
 }
 
 /// Builds the specification of a restore of a whole chain. It is never submitted, and only defines
@@ -242,7 +251,7 @@ pub(crate) async fn whole_chain_spec(
     if let Some(newest) = found.chain.last() {
         parsed.target = newest.manifest.held_target();
     }
-    let plan = plan(&found, &parsed, now)?;
+    let (plan, _) = found.plan(&parsed)?;
     resolve_in(core, &parsed, &found.chain, plan, found.encryption)
 }
 
@@ -253,18 +262,18 @@ async fn resolve(
     now: Timestamp,
 ) -> Result<(RestoreSpec, Vec<String>), Fault> {
     let found = find_chain(core, parsed, now).await?;
-    let plan = plan(&found, parsed, now)?;
+    let (plan, log_point) = found.plan(parsed)?;
     let newest = newest_layer(&found.chain, &plan)?;
     let exclude = parsed.job_options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
+    let shortfalls = Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?;
     let mut spec = resolve_in(core, parsed, &found.chain, plan, found.encryption)?;
     let mut notes: Vec<String> = found.note.into_iter().collect();
-    spec.job_options.log_point = match found.log {
-        LogCoverage::Covered(from_log) => Some(from_log.point),
-        _ => found.last_log,
-    };
+    spec.job_options.log_point = log_point;
+    spec.job_options.shortfalls = shortfalls;
     if let Some(utc_offset) = parsed.name_clock {
-        notes.extend(free_names(core, &mut spec, newest, &exclude, utc_offset).await);
+        let choices = (&exclude, !parsed.members.is_empty());
+        notes.extend(free_names(core, &mut spec, newest, choices, utc_offset).await);
     }
     Ok((spec, notes))
 }
@@ -289,43 +298,6 @@ fn resolve_in(
         access: parsed.collection.access(&core.config.cluster_key),
         ..spec
     })
-}
-
-/// Determines what is restored, and as of when.
-fn plan(
-    found: &RestoreChain,
-    parsed: &RestoreRequest,
-    now: Timestamp,
-) -> Result<RestorePlan, Fault> {
-    match &found.log {
-        LogCoverage::Covered(from_log) => from_log.plan(&found.chain, &parsed.target),
-        log => plan_in_layers(found, parsed, now).map_err(|fault| log.explain(fault)),
-    }
-}
-
-fn plan_in_layers(
-    found: &RestoreChain,
-    parsed: &RestoreRequest,
-    now: Timestamp,
-) -> Result<RestorePlan, Fault> {
-    let chain = &found.chain;
-    let last_state = found.last_state.map(AsOf::Exact);
-    let asked = parsed.as_of.filter(|as_of| *as_of != AsOf::Latest);
-    let as_of = match last_state.or(asked).map(|as_of| as_of.resolve(now)) {
-        None => None,
-        Some(Position::Hlc(at)) => Some(at),
-        Some(Position::Lsn(place)) => {
-            let member = member_of_log(chain, &parsed.members, place)?;
-            return chain.resolve_restore_before(&parsed.target, member, place);
-        }
-        Some(other) => {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("cannot restore as of {other}"),
-            ));
-        }
-    };
-    chain.resolve_restore(&parsed.target, as_of)
 }
 
 /// Returns the layer that contains the restored instant. It records which members existed then.

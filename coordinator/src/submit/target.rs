@@ -17,7 +17,10 @@ pub(crate) fn read_target(wire: Option<v1::Target>) -> Result<Target, Fault> {
         return Err(invalid(format!("more than {MAX_NAMES} names in a target")));
     }
     for name in databases.iter().chain(&tables) {
-        if name.is_empty() || name.len() > MAX_NAME_LENGTH || name.chars().any(char::is_control) {
+        // A table's own name may have any other character.
+        let database = name.split('.').next().unwrap_or_default();
+        let is_odd = database.contains(char::is_control) || name.contains('\0');
+        if name.is_empty() || name.len() > MAX_NAME_LENGTH || is_odd {
             return Err(invalid(format!(
                 "\"{}\" is not a legal name of a database or table",
                 name.escape_debug()

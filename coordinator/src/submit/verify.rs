@@ -33,6 +33,7 @@ pub(crate) async fn submit_verify(
         text => text,
     };
     let what = format!("reading the chain in {from}");
+    let is_newest = subdir.eq_ignore_ascii_case("LATEST");
     let subdir = core.bounded(&what, store.resolve_subdir(subdir)).await?;
     let open = open_chain(core, &store, &subdir, &given).await?;
     let chain = core.bounded(&what, open.store.load_chain(&subdir)).await?;
@@ -40,6 +41,16 @@ pub(crate) async fn submit_verify(
         None => {
             // A layer without a base is damage, which a verification must report.
             chain.check_contiguous()?;
+            let mut lost = core.bounded(&what, store.lost_layers(&chain)).await?;
+            if is_newest {
+                lost.extend(
+                    core.bounded(&what, store.lost_chains_after(&subdir))
+                        .await?,
+                );
+            }
+            if let Some(lost) = lost.into_iter().next() {
+                return Err(lost.fault);
+            }
             chain.all_layers().collect()
         }
         Some(end) => layers_that_end(&chain, end, now)?,

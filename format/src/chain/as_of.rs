@@ -4,6 +4,7 @@ use holdfast_types::{ErrorCode, Fault, Hlc, Position};
 use std::cmp::Ordering;
 
 use super::{Chain, Layer, show};
+use crate::manifest::Manifest;
 
 /// An instant, and the layers that it is restored from.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,26 +29,37 @@ impl Chain {
         let within = || {
             self.links.iter().position(|link| {
                 let manifest = &link.layer.manifest;
-                let after = manifest.history_after();
-                after.is_some_and(|after| after < asked)
-                    && asked < manifest.end
-                    && asked <= manifest.history_until()
+                let after = self.history_start(manifest, Manifest::history_until);
+                let is_inside = after.is_some_and(|after| after < asked) && asked < manifest.end;
+                is_inside && asked <= manifest.history_until()
             })
+        };
+        // The time at which a layer's only database ended, if the layer is named after another.
+        let own_end = || {
+            let mut layers = self.all_layers().map(|layer| &layer.manifest);
+            let end = layers.find(|layer| layer.ended_by() == asked)?.end;
+            Some((self.nearest_at(end)?, end))
         };
         let named = || {
             let mut ends = self.links.iter().map(|link| link.layer.manifest.end);
             let end = ends.find(|end| asked.logical == 0 && end.wall == asked.wall)?;
             Some((self.nearest_at(end)?, end))
         };
-        let found = self
-            .nearest_at(asked)
-            .or_else(within)
-            .map(|place| (place, asked))
+        let exact = self.nearest_at(asked).map(|place| (place, asked));
+        let found = (exact.or_else(own_end))
+            .or_else(|| Some((within()?, asked)))
             .or_else(named);
         match found {
             Some((place, at)) => Ok(self.point(place, at.into())),
             None => Err(Self::not_covered_by(std::slice::from_ref(self), asked)),
         }
+    }
+
+    /// Returns the time after which a layer has history. `end_of` gives the end of its parent.
+    fn history_start(&self, layer: &Manifest, end_of: fn(&Manifest) -> Hlc) -> Option<Hlc> {
+        let after = layer.history_after()?;
+        let parent = self.all_layers().find(|it| it.manifest.end == after);
+        Some(parent.map_or(after, |parent| end_of(&parent.manifest)))
     }
 
     /// Returns the restore point for a position in the layer with the given index.
@@ -68,11 +80,15 @@ impl Chain {
     pub fn not_covered_by(chains: &[Self], asked: Hlc) -> Fault {
         let layers = || chains.iter().flat_map(Self::all_layers);
         let is_around = |layer: &&Layer| {
-            layer.manifest.end > asked && layer.manifest.start().unwrap_or(Hlc::ZERO) < asked
+            let manifest = &layer.manifest;
+            let has_past = manifest.revision_start.is_some();
+            manifest.end > asked && manifest.start().map_or(has_past, |start| start < asked)
         };
+        let is_earlier = layers().all(|layer| asked < layer.manifest.end);
         let nearest = nearest(layers(), asked);
         let around = layers().filter(is_around);
         let reason = match around.min_by_key(|layer| layer.manifest.end) {
+            None if is_earlier => "no backup covers that time: it precedes the oldest backup, and any older ones have expired".to_owned(),
             None => "no backup covers that time".to_owned(),
             Some(layer) => match layer.manifest.history_after() {
                 Some(after) if after < asked => format!(
@@ -119,7 +135,7 @@ impl Chain {
         let mut windows = Vec::new();
         for manifest in self.layers().map(|layer| &layer.manifest) {
             let until = manifest.history_until();
-            match manifest.history_after() {
+            match self.history_start(manifest, Manifest::ended_by) {
                 Some(after) if after < until => {
                     windows.push(format!("({}, {}]", spelled(after), spelled(until)));
                     if until < manifest.end {
@@ -138,7 +154,9 @@ fn nearest<'a>(layers: impl Iterator<Item = &'a Layer>, asked: Hlc) -> String {
     let (mut before, mut after): (Option<Hlc>, Option<Hlc>) = (None, None);
     for manifest in layers.map(|layer| &layer.manifest) {
         let until = manifest.history_until();
-        let history = manifest.history_after().filter(|after| *after < until);
+        // Inside a log-based layer, only the tables that the log has can be restored.
+        let history = manifest.history_after();
+        let history = history.filter(|after| *after < until && !manifest.kind.is_logged());
         for end in std::iter::once(manifest.end).chain(history.map(|_| until)) {
             match end.cmp(&asked) {
                 Ordering::Less => before = before.max(Some(end)),
@@ -207,7 +225,6 @@ mod tests {
         let chain = chain();
         let cases = [
             // Strictly inside a layer without history.
-            (at(5), "without revision_history", "nearest backup time is"),
             (
                 at(15),
                 "without revision_history",
@@ -230,6 +247,11 @@ mod tests {
                 "nearest backup times are",
             ),
             // After the last end, and before everything.
+            (
+                at(5),
+                "precedes the oldest backup",
+                "nearest backup time is",
+            ),
             (
                 at(50).next(),
                 "no backup covers that time",
@@ -333,7 +355,7 @@ mod tests {
         assert_eq!(fault.code, ErrorCode::NotCovered);
         assert!(fault.message.contains("it ended between"), "{fault}");
         let hint = fault.hint.expect("a hint");
-        for way_out in [27, 30] {
+        for way_out in [10, 30] {
             assert!(hint.contains(&at(way_out).wall.to_string()), "{hint}");
         }
         // A full without history restores only one instant, regardless of when its databases ended.

@@ -205,7 +205,8 @@ mod tests {
         for (place, layers) in [(10, 1), (11, 2), (19, 2), (20, 2), (30, 3)] {
             let place = Lsn::at(place);
             let plan = chain
-                .resolve_restore_before(&Target::Source, &member, place)
+                .choose_point(&crate::PointRequest::Lsn(member.clone(), place), &[])
+                .and_then(|point| chain.plan_point(&point, &Target::Source))
                 .expect("covered");
             assert_eq!((plan.at, plan.layers.len()), (place.into(), layers));
             assert_eq!(plan.members.len(), 1);

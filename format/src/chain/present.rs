@@ -13,13 +13,22 @@ const MIN_NAME_SIMILARITY: f64 = 0.8;
 const MAX_SUGGESTED_NAMES: usize = 3;
 
 impl Chain {
-    /// Returns the newest layer end at which the members together have the whole target. An empty
-    /// `members` means all members.
+    /// Returns the newest layer end at which the members together have the whole target. If one
+    /// member has lost tables that others keep, it is the last end at which that member had them.
+    /// An empty `members` means all members.
     #[must_use]
     pub fn newest_with(&self, target: &Target, members: &[&MemberName]) -> Option<Hlc> {
-        let mut newest = self.all_layers().rev();
-        let found = newest.find(|layer| self.has_all(layer, target, members));
-        found.map(|layer| layer.manifest.end)
+        let newest = |members: &[&MemberName]| {
+            let mut layers = self.all_layers().rev();
+            let found = layers.find(|layer| self.has_all(layer, target, members));
+            found.map(|layer| layer.manifest.end)
+        };
+        let together = newest(members)?;
+        let is_chosen = |name: &&MemberName| members.is_empty() || members.contains(name);
+        let chosen = self.members().filter(is_chosen);
+        let own = chosen.filter(|_| matches!(target, Target::Tables(_)));
+        let own = own.filter_map(|member| newest(&[member]));
+        Some(own.filter(|end| *end < together).max().unwrap_or(together))
     }
 
     /// Returns the last layer end at or before `at` that has the whole target, or else the first
@@ -143,5 +152,23 @@ mod tests {
         }
         let database = TableName::of_database("shopp");
         assert_eq!(chain().names_like(&database), ["shop"]);
+    }
+
+    #[test]
+    fn a_table_that_one_member_of_two_has_lost_is_found_where_that_one_had_it() {
+        let mut base = full(10);
+        let mut second = base.manifest.members[0].clone();
+        second.name = "m2".parse().expect("a name");
+        base.manifest.members.push(second);
+        let base = sealed(base);
+        let mut next = incremental(&base, 20);
+        next.manifest.members[1].relations.clear();
+        let chain = Chain::assemble(vec![base, sealed(next)]).expect("a chain");
+        let (orders, first) = (
+            Target::Tables(vec![table("shop.orders")]),
+            "m1".parse().expect("a name"),
+        );
+        assert_eq!(chain.newest_with(&orders, &[]), Some(at(10)));
+        assert_eq!(chain.newest_with(&orders, &[&first]), Some(at(20)));
     }
 }

@@ -1,12 +1,12 @@
 //! Resolves a restore's target in a chain, as in CockroachDB.
 
 use holdfast_types::{
-    DatabaseName, ErrorCode, Fault, Hlc, LayerPath, Lsn, MemberName, Position, Relation, TableName,
+    DatabaseName, ErrorCode, Fault, Hlc, LayerPath, MemberName, Position, Relation, TableName,
     Target, TargetIndex,
 };
 use std::collections::BTreeSet;
 
-use super::{Chain, Layer, RestorePoint, show_position};
+use super::{Chain, ChosenPoint, Layer, RestorePoint, show_position};
 use crate::manifest::Manifest;
 
 /// A relation to be restored.
@@ -66,20 +66,21 @@ impl Chain {
         self.plan_restore(&self.resolve_as_of(as_of)?, target)
     }
 
-    /// Resolves a target for one member, with everything committed before an LSN.
+    /// Resolves a target at a chosen point.
     ///
     /// # Errors
     /// As [`Self::resolve_restore`].
-    pub fn resolve_restore_before(
+    pub fn plan_point(
         &self,
+        point: &ChosenPoint<'_>,
         target: &Target,
-        member: &MemberName,
-        place: Lsn,
     ) -> Result<RestorePlan, Fault> {
-        let point = self.resolve_log(member, place)?;
-        let mut plan = self.plan_restore(&point, target)?;
-        // The LSN does not apply to other members, which have their own logs.
-        plan.members.retain(|held| held.name == *member);
+        let mut plan = self.plan_restore(&point.base, target)?;
+        plan.at = point.at;
+        if let Some(member) = &point.member {
+            // The LSN does not apply to other members, which have their own logs.
+            plan.members.retain(|held| held.name == *member);
+        }
         Ok(plan)
     }
 
@@ -375,7 +376,7 @@ impl<'chain> LayerContents<'chain> {
 mod tests {
     use super::super::fixtures::{at, full, incremental, relation, sealed, table, with_history};
     use super::*;
-    use holdfast_types::MissingObjects;
+    use holdfast_types::{Lsn, MissingObjects};
 
     fn databases(names: &[&str]) -> Target {
         Target::Databases(names.iter().map(ToString::to_string).collect())

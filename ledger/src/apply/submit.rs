@@ -69,7 +69,13 @@ impl Apply<'_> {
         let owner = schedule.map_or(&self.caller, |it| &it.owner).clone();
         let mut spec = spec.clone();
         self.note_log(&mut spec);
+        let shortfalls = spec.job_options().map(|it| it.shortfalls.clone());
         self.insert_job(id, spec, request, hold, owner);
+        if let Some(job) = self.known(id) {
+            for text in shortfalls.iter().flatten() {
+                job.problem(None, text);
+            }
+        }
         Ok(Outcome::Job {
             job: id,
             existed: false,

@@ -9,364 +9,24 @@
     reason = "fixtures are files, and only this test looks for the switch"
 )]
 
+mod commands;
+
 use std::path::PathBuf;
 
 use holdfast_ledger::{
-    Action, Command, ExpiredChain, Grant, LastExpiry, Ledger, LogPosition, Outcome, PartRef,
-    Report, ReportBody, decode_command, decode_outcome, encode_command, encode_outcome,
-};
-use holdfast_types::{
-    BackupSpec, ByteCount, ClusterId, ControlVerb, Digest, Epoch, ErrorCode, Fault, HoldId,
-    Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Millis, Party, RowCount,
-    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, TaskId, Timestamp,
+    Action, Command, Ledger, LogPosition, Outcome, decode_command, decode_outcome, encode_command,
+    encode_outcome,
 };
 
-use crate::specs;
-use crate::world::{World, checkpoint, plan_of, relation, settling_plan_of};
+use holdfast_types::Timestamp;
+
+use self::commands::{
+    commands, commands_with_options, held_commands, later_commands, moving_commands,
+    placing_commands, resealing_commands, shortfall_commands, waiting_commands,
+};
 
 fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/compat")
-}
-
-/// Returns commands that were added without a new version, because old bytes kept their meaning.
-fn later_commands() -> Vec<Command> {
-    let mut world = World::new();
-    let due = Timestamp::from_millis(5_000);
-    world.done(Action::CreateSchedule {
-        schedule: Box::new(specs::schedule(7, Some(8), due)),
-        if_not_exists: false,
-    });
-    world.done(Action::KeepChains {
-        schedule: ScheduleId(8),
-        change: KeepChange {
-            age: Some(Millis(1)),
-            fulls: Some(8),
-        },
-    });
-    let job = world.submit(JobSpec::Backup(specs::full("app", &["eu", "us"], 20)));
-    world.done(Action::FireSchedule {
-        schedule: ScheduleId(7),
-        due,
-        next: due.plus(Millis(1_000)),
-        result: Box::new(RunResult::Job(job)),
-        opened_by: None,
-    });
-    world.run_to_end();
-    let keep = |world: &World| world.ledger.keep(ScheduleId(7)).cloned();
-    let since = keep(&world).and_then(|keep| keep.due).expect("due");
-    let begun = |due, result| Action::ExpiryBegun {
-        schedule: ScheduleId(7),
-        due,
-        result,
-    };
-    world.done(begun(since, LastExpiry::Job(JobId(5))));
-    world.apply(begun(since, LastExpiry::Nothing));
-    let fault = Fault::new(ErrorCode::Unavailable, "away");
-    world.apply(begun(since, LastExpiry::Refused(fault)));
-    world.log.into_iter().map(|(_, command)| command).collect()
-}
-
-/// Returns the commands for job and schedule options, and for problems.
-fn commands_with_options() -> Vec<Command> {
-    let options = specs::options();
-    let mut world = World::new();
-    world.done(Action::CreateSchedule {
-        schedule: Box::new(specs::schedule(7, Some(8), Timestamp::from_millis(5_000))),
-        if_not_exists: false,
-    });
-    world.done(Action::AlterSchedule {
-        schedule: ScheduleId(8),
-        change: Box::new(ScheduleChange {
-            job_options: Some(options.clone()),
-            ..ScheduleChange::default()
-        }),
-    });
-    let mut schedule = specs::schedule(9, None, Timestamp::from_millis(5_000));
-    schedule.template.job_options = options.clone();
-    world.done(Action::CreateSchedule {
-        schedule: Box::new(schedule),
-        if_not_exists: false,
-    });
-    let has_options = |it: &&holdfast_ledger::ScheduleRecord| it.template.job_options == options;
-    assert_eq!(world.ledger.schedules().filter(has_options).count(), 3);
-    let job = world.submit(JobSpec::Backup(BackupSpec {
-        job_options: options,
-        ..specs::full("app", &["eu", "us"], 20)
-    }));
-    world.done(Action::StartJob { job });
-    let leased = world.lease_all(job);
-    let problems = ReportBody::Notes {
-        notes: vec!["an extension of another version".to_owned()],
-        problems: vec!["database shop is not in the backup".to_owned()],
-    };
-    world.accepted(&leased[0], problems);
-    world.log.into_iter().map(|(_, command)| command).collect()
-}
-
-/// Returns the commands for members that move, and for their former holds.
-fn moving_commands() -> Vec<Command> {
-    let (mut world, hold) = crate::moves::with_chain();
-    let member = crate::moves::move_one(&mut world, "eu", "moved:1");
-    world.done(Action::FormerHoldReleased {
-        hold,
-        member: member.name,
-        address: member.address,
-    });
-    crate::moves::move_one(&mut world, "us", "moved:2");
-    world.log.into_iter().map(|(_, command)| command).collect()
-}
-
-fn resealing_commands() -> Vec<Command> {
-    let log = crate::secrets::resealed().1.log.into_iter();
-    log.map(|(_, command)| command).collect()
-}
-
-fn placing_commands() -> Vec<Command> {
-    let mut world = World::new();
-    world.done(Action::CreateSchedule {
-        schedule: Box::new(specs::schedule(7, Some(8), Timestamp::from_millis(5_000))),
-        if_not_exists: false,
-    });
-    let locality = specs::locality("region=eu");
-    world.done(Action::AlterSchedule {
-        schedule: ScheduleId(8),
-        change: Box::new(ScheduleChange {
-            execution_locality: Some(locality.clone()),
-            ..ScheduleChange::default()
-        }),
-    });
-    let placed = |it: &holdfast_ledger::ScheduleRecord| it.template.execution_locality == locality;
-    assert!(world.ledger.schedules().all(placed), "both of the pair");
-    world.log.into_iter().map(|(_, command)| command).collect()
-}
-
-/// Returns the commands for relations that a settling span reports in advance, a later kind of
-/// report.
-fn held_commands() -> Vec<Command> {
-    let mut world = World::new();
-    let job = world.submit(JobSpec::Backup(specs::full("app", &["eu"], 20)));
-    world.done(Action::StartJob { job });
-    let plan = world.lease_all(job).remove(0);
-    world.accepted(&plan, settling_plan_of(5));
-    for span in world.lease_all(job) {
-        world.accepted(&span, checkpoint(&span, None, 60, false));
-    }
-    let settling = world.lease_all(job).remove(0);
-    let relations = vec![relation(7), relation(8)];
-    world.accepted(&settling, ReportBody::Held { relations });
-    world.log.into_iter().map(|(_, command)| command).collect()
-}
-
-/// Returns the commands for outages, and for a job's own outage limit.
-fn waiting_commands() -> Vec<Command> {
-    let mut world = World::new();
-    world.done(Action::RaiseLevel { level: 1 });
-    let job_options = JobOptions {
-        give_up_after: Some(Millis(7_200_000)),
-        ..JobOptions::default()
-    };
-    let job = world.submit(JobSpec::Backup(BackupSpec {
-        job_options,
-        ..specs::full("app", &["eu", "us"], 20)
-    }));
-    world.done(Action::StartJob { job });
-    let away = || Fault::new(ErrorCode::Unavailable, "away");
-    let parties = [Some(Party::Store(0)), None];
-    for (view, party) in world.lease_all(job).iter().zip(parties) {
-        let fault = away();
-        world.accepted(view, ReportBody::FailedBy { party, fault });
-    }
-    world.apply(Action::JobWaits {
-        job,
-        member: Some(1),
-        party: Party::Worker,
-        fault: away(),
-    });
-    let outages = world.ledger.job(job).map(|job| job.outages().len());
-    assert_eq!(outages, Some(3));
-    world.log.into_iter().map(|(_, command)| command).collect()
-}
-
-/// Returns one command of each kind, in an order that builds a useful state.
-fn commands() -> Vec<Command> {
-    let mut world = World::new();
-    world.done(Action::InitCluster {
-        cluster: ClusterId([9; 16]),
-    });
-    world.done(Action::SetSetting {
-        name: "part_list_threshold".into(),
-        value: 1,
-    });
-    world.done(Action::PutConnection {
-        connection: specs::connection("vault", "memory://vault", 1),
-        alter: false,
-    });
-    world.done(Action::PutUser {
-        user: specs::user("ann", 1),
-        alter: false,
-    });
-    let job = world.planned_backup();
-    let leased = world.lease_all(job);
-    world.accepted(&leased[0], checkpoint(&leased[0], None, 60, true));
-    world.done(Action::PartWritten {
-        job,
-        part: 0,
-        object: PartRef {
-            name: "list-0".into(),
-            length: ByteCount(7),
-            digest: Digest::of(b"part"),
-            entries: 1,
-            store: 0,
-        },
-    });
-    world.accepted(&leased[1], checkpoint(&leased[1], Some("k"), 20, true));
-    world.accepted(&leased[2], ReportBody::Released);
-    world.expire("us", 1, false);
-    world.register("us", 2);
-    world.control(job, ControlVerb::Pause);
-    world.control(job, ControlVerb::Resume);
-    let settled = world.submit(JobSpec::Backup(specs::full("app", &["eu"], 20)));
-    world.done(Action::StartJob { job: settled });
-    let plan = world.lease_all(settled).remove(0);
-    world.accepted(&plan, settling_plan_of(5));
-    for span in world.lease_all(settled) {
-        world.accepted(&span, checkpoint(&span, None, 60, false));
-    }
-    let settling = world.lease_all(settled).remove(0);
-    world.accepted(&settling, checkpoint(&settling, None, 60, true));
-    let restore = world.submit(specs::restore("app", &["eu"]));
-    world.done(Action::StartJob { job: restore });
-    world.plan(restore);
-    world.control(restore, ControlVerb::Cancel);
-    let verify = world.submit(specs::verify());
-    world.done(Action::StartJob { job: verify });
-    let full = world.submit(JobSpec::Backup(specs::full("app", &["eu"], 30)));
-    world.apply(Action::FailJob {
-        job: full,
-        fault: Fault::new(ErrorCode::Internal, "a reason").hint("a way out"),
-    });
-    world.done(Action::JobSwept {
-        job: full,
-        objects: 2,
-        bytes: ByteCount(3),
-    });
-    let due = Timestamp::from_millis(5_000);
-    world.done(Action::CreateSchedule {
-        schedule: Box::new(specs::schedule(7, Some(8), due)),
-        if_not_exists: false,
-    });
-    world.done(Action::FireSchedule {
-        schedule: ScheduleId(7),
-        due,
-        next: due.plus(Millis(1_000)),
-        result: Box::new(RunResult::Job(settled)),
-        opened_by: Some(0),
-    });
-    world.done(Action::AlterSchedule {
-        schedule: ScheduleId(8),
-        change: Box::new(specs::change(7, due)),
-    });
-    world.done(Action::AlterSchedule {
-        schedule: ScheduleId(8),
-        change: Box::new(specs::change(4, due)),
-    });
-    world.apply(Action::PlanSchedule {
-        schedule: ScheduleId(8),
-        next: due,
-    });
-    world.done(Action::ControlSchedule {
-        schedule: ScheduleId(8),
-        verb: ScheduleVerb::Pause,
-    });
-    let expiry = world.submit(specs::expire(&["gone", "next"]));
-    world.done(Action::StartJob { job: expiry });
-    let chain = || "gone".to_owned();
-    world.done(Action::BeginExpiry {
-        job: expiry,
-        chain: chain(),
-    });
-    world.done(Action::ChainExpired {
-        job: expiry,
-        chain: chain(),
-        removed: ExpiredChain {
-            objects: 7,
-            bytes: ByteCount(70),
-            refused: 1,
-        },
-        note: Some("locked".into()),
-    });
-    world.apply(Action::Batch(odd_actions()));
-    world.log.into_iter().map(|(_, command)| command).collect()
-}
-
-/// Returns the variants that the scenario above does not need. They are refused or have no effect.
-fn odd_actions() -> Vec<Action> {
-    let task = TaskId {
-        job: JobId(99),
-        index: 1,
-    };
-    let report = |body| Report {
-        task,
-        epoch: Epoch(1),
-        body,
-    };
-    vec![
-        Action::DropSource {
-            source: "gone".parse().expect("a name"),
-            track_moves: false,
-        },
-        Action::UpdateSource {
-            source: specs::source("gone", &["eu"]),
-            track_moves: false,
-        },
-        Action::LayerCommitted {
-            job: JobId(99),
-            manifest: Digest::of(b"m"),
-            length: ByteCount(1),
-        },
-        Action::HoldReleased {
-            hold: HoldId(99),
-            member: "eu".parse().expect("a name"),
-        },
-        Action::ForgetJobs {
-            jobs: vec![JobId(99)],
-        },
-        Action::HoldAdvanced {
-            hold: HoldId(99),
-            member: "eu".parse().expect("a name"),
-            layer: LayerPath::full("2026/01/01-000000.00"),
-        },
-        Action::DropHold { hold: HoldId(99) },
-        Action::DropConnection {
-            connection: "gone".parse().expect("a name"),
-        },
-        Action::DropUser {
-            user: "gone".parse().expect("a name"),
-        },
-        Action::GrantLeases {
-            grants: vec![Grant {
-                task,
-                worker: "worker-eu".parse().expect("a name"),
-                incarnation: Incarnation(1),
-            }],
-        },
-        Action::Reports {
-            reports: vec![
-                report(plan_of(3)),
-                report(ReportBody::Done {
-                    rows: RowCount(1),
-                    fingerprint: Some(Digest::of(b"f")),
-                }),
-                report(ReportBody::Failed {
-                    fault: Fault::new(ErrorCode::Unavailable, "away"),
-                }),
-                report(ReportBody::Notes {
-                    notes: vec!["an extension of another version".to_owned()],
-                    problems: Vec::new(),
-                }),
-            ],
-        },
-    ]
 }
 
 /// Concatenates byte strings, each prefixed with its length.
@@ -403,7 +63,6 @@ pub(crate) fn fixture(name: &str, today: &[u8]) -> Vec<u8> {
     );
     kept
 }
-
 fn apply_all(commands: &[Command]) -> (Ledger, Vec<Outcome>) {
     let mut ledger = Ledger::new();
     let outcomes = (1u64..)
@@ -513,6 +172,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("restore-test", crate::restore_test::commands(), 2),
         ("notify", crate::notify::commands(), 2),
         ("follow", crate::follow::commands(), 2),
+        ("shortfalls", shortfall_commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);

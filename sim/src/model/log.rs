@@ -166,7 +166,7 @@ impl LogRecord {
     ) -> Result<(), Fault> {
         let transaction = Transaction {
             commit: self.commit,
-            time: self.time,
+            time: Some(self.time),
             xid: self.xid,
         };
         events.push(Event::Begin(transaction));

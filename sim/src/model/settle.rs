@@ -106,7 +106,7 @@ async fn attempt(
     };
     for event in &events {
         if let Event::Commit(transaction) = event {
-            ended_at = ended_at.max(transaction.time);
+            ended_at = ended_at.max(transaction.time.unwrap_or_default());
         }
     }
     if client.is(Mutant::FoldByArrival) {
@@ -244,7 +244,7 @@ fn keep_all(
     let mut times = Vec::new();
     for event in events {
         if let Event::Commit(transaction) = event {
-            times.push((transaction.commit, transaction.time));
+            times.push((transaction.commit, transaction.time.unwrap_or_default()));
         }
         fold.push(event.clone())?;
     }

@@ -9,6 +9,9 @@ pub struct MemberCheck {
     pub server: String,
     /// The mode that a backup would use, and why.
     pub mode: String,
+    /// Why the member's log cannot be followed, if it cannot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why_no_log: Option<String>,
     /// The findings, in display order.
     pub findings: Vec<CheckFinding>,
     /// All Holdfast holds on the member, from any cluster. A coordinator keeps its own cluster's

@@ -71,6 +71,13 @@ pub trait LogFollower: Send {
     /// Reads the log from the previous round's end.
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault>;
 
+    /// Looks after the connection until the next round, for at most `duration`. It fails if the
+    /// follower must leave the member alone.
+    async fn rest(&mut self, duration: std::time::Duration) -> Result<(), Fault> {
+        let _ = duration;
+        Ok(())
+    }
+
     /// Lets the member discard its log before `end`. The caller guarantees that those changes are
     /// durable, and that the coordinators have committed this position.
     async fn confirm(&mut self, end: u64) -> Result<(), Fault>;

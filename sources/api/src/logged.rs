@@ -17,6 +17,7 @@ use futures::stream::BoxStream;
 use holdfast_types::{
     ByteCount, DatabaseName, ErrorCode, Fault, HoldId, JobId, JobOptions, KeyRange, Position,
     Relation, RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase, TableName, Target,
+    Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -208,6 +209,12 @@ pub trait LayerReader: Send + Sync {
     /// reason.
     fn missing_databases(&self) -> Vec<(DatabaseName, String)> {
         Vec::new()
+    }
+
+    /// Returns the time that names a layer in listings. Its databases may have ended earlier.
+    fn named_end(&self, layer: usize) -> Option<Timestamp> {
+        let _ = layer;
+        None
     }
 
     /// Returns the collected log, if a restore's point lies after the newest layer.

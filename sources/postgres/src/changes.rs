@@ -8,13 +8,15 @@
 mod collected;
 mod event;
 mod reader;
+mod time_cut;
 mod translator;
 
-pub use collected::{MessageFilter, begun_by, frame};
+pub use collected::{MessageFilter, begun_by, erase_time, frame};
 pub use event::{ChangePosition, Event, RowChange, Transaction, Truncation, UnplannedRelation};
 pub(crate) use reader::wait_until_free;
 pub use reader::{
     CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,
     wait_until_flushed,
 };
+pub use time_cut::TimeCut;
 pub use translator::Translator;

@@ -1,6 +1,7 @@
 //! A member's connection string, parsed as libpq does.
 
 pub mod connection_string;
+mod fresh_password;
 pub mod keywords;
 
 use holdfast_types::{ErrorCode, Fault, Secret};
@@ -79,6 +80,8 @@ pub struct Dsn {
     pub user: String,
     /// The role's password.
     pub password: Option<Secret>,
+    /// A file with the password, which is read for each new connection.
+    pub password_file: Option<String>,
     /// The database.
     pub database: String,
     /// The level of TLS protection.
@@ -178,6 +181,7 @@ impl Dsn {
             certificate_name,
             port,
             password: take("password").map(Secret::new),
+            password_file: take("password_file"),
             database: take("dbname").unwrap_or_else(|| user.clone()),
             user,
             tls,

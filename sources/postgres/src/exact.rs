@@ -85,7 +85,7 @@ impl HeldSnapshot {
     }
 
     /// Takes a snapshot without a slot, for snapshot mode. Its position is only an upper bound: the
-    /// end of the WAL just afterwards.
+    /// end of the WAL just afterwards. It is zero if the server refuses to tell, as Aurora may.
     ///
     /// # Errors
     /// The server returns an error.
@@ -101,8 +101,11 @@ impl HeldSnapshot {
             holders: Vec::with_capacity(HOLDERS),
         };
         held.add(first).await?;
+        held.lsn = match log_end(&second).await {
+            Err(fault) if !fault.is_retryable() => Lsn::ZERO,
+            other => other?,
+        };
         import(&second, held.id()?).await?;
-        held.lsn = log_end(&second).await?;
         held.add(second).await?;
         Ok(held)
     }

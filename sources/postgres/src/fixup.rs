@@ -136,10 +136,11 @@ pub async fn fix_up(
         let keys: Vec<_> = batch.into_iter().map(|entry| entry.version.key).collect();
         let is_new = read.insert(relation);
         if is_new {
-            // An error in one relation must not abort the transaction.
+            // An error in one relation must not abort the transaction. The rollback releases the
+            // previous relation's lock, so that only one is held at a time.
             let savepoint = match read.len() {
                 1 => "SAVEPOINT holdfast",
-                _ => "RELEASE SAVEPOINT holdfast; SAVEPOINT holdfast",
+                _ => "ROLLBACK TO SAVEPOINT holdfast",
             };
             session.execute(savepoint).await?;
         }
@@ -201,7 +202,10 @@ pub async fn check_file_node(session: &Session, layout: &Layout) -> Result<(), F
 async fn lock(session: &Session, layout: &Layout) -> Result<(), Fault> {
     let name = session.spelling().qualified(&layout.schema, &layout.name);
     let locked = session
-        .execute(&format!("LOCK TABLE ONLY {name} IN ACCESS SHARE MODE"))
+        .execute(&format!(
+            "LOCK TABLE ONLY {name} IN ACCESS SHARE MODE; {}",
+            session.wait_briefly()
+        ))
         .await;
     match locked {
         Err(fault) if fault.code == ErrorCode::NotFound => Err(moved(layout)),

@@ -27,7 +27,8 @@ pub(crate) use place::create as create_slot;
 pub use place::{HoldWait, PlacedHold, place, wait_for_writers};
 pub use publication::{PublicationState, publish, published, unpublish_unidentified};
 pub(crate) use publication::{
-    is_member, is_narrowed, note_bad_page, take_bad_pages, try_publishing, unpublish,
+    is_member, is_narrowed, may_miss_new_tables, note_bad_page, refresh_decoding, take_bad_pages,
+    try_publishing, unpublish,
 };
 pub use slot::{SlotState, WalStatus, advance, release, state, verify};
 pub(crate) use slot::{drop_slot, has_slots, verify_present};

@@ -247,7 +247,9 @@ async fn open(
 async fn lock(session: &Session, table: &str) -> Result<bool, Fault> {
     // A missing relation must not abort the caller's transaction.
     let sql = format!(
-        "SAVEPOINT holdfast; LOCK TABLE ONLY {table} IN ACCESS SHARE MODE; RELEASE SAVEPOINT holdfast"
+        "SAVEPOINT holdfast; LOCK TABLE ONLY {table} IN ACCESS SHARE MODE; RELEASE SAVEPOINT holdfast; {}",
+        // The read goes on to lock the table's indexes.
+        session.wait_briefly()
     );
     match session.execute(&sql).await {
         Ok(()) => Ok(true),

@@ -68,6 +68,7 @@ impl ReplicationSession {
     /// `Unavailable` if the server is unreachable or has no free WAL sender. `FailedPrecondition`
     /// if it rejects the role.
     pub async fn connect(env: &Env, dsn: &Dsn) -> Result<Self, Fault> {
+        let dsn = &dsn.with_fresh_password(env).await?;
         let opened = tokio::time::timeout(dsn.connect_timeout, async {
             let mut wire = Wire::open(env, dsn).await?;
             let mut startup = vec![

@@ -28,6 +28,7 @@ mod statistics;
 mod target;
 mod test_database;
 mod text_values;
+mod timescale;
 mod together;
 mod vacant;
 mod work_database;

@@ -35,6 +35,9 @@ pub struct SequenceValue {
     /// The reason, if the read failed although the role has the privilege. For display only.
     #[serde(skip)]
     pub why_unknown: Option<String>,
+    /// How a restore sets it.
+    #[serde(skip)]
+    pub mode: SequenceMode,
 }
 
 /// A sequence and the prerequisites for reading it.
@@ -127,6 +130,7 @@ pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
                 .map(|column| (row.text(4), row.text(5), column.to_owned())),
             is_unknown: false,
             why_unknown: None,
+            mode: SequenceMode::Captured,
         };
         Ok(SequenceFacts {
             value,
@@ -193,38 +197,56 @@ async fn read(session: &Session, sequences: &mut [SequenceValue]) -> Result<(), 
     Ok(())
 }
 
-/// How sequences are set.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// How a sequence is set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SequenceMode {
-    /// Use the captured value. For a restore to the end of a backup.
+    /// To the value that was read. For a restore to the end of a backup.
+    #[default]
     Captured,
-    /// Use the captured value, or the owning column's furthest value if that is further in the
-    /// sequence's direction. For a restore to a time between two captures.
+    /// Like `AtLeastColumn` if the owning column already has the next value, and otherwise like
+    /// `Captured`. For a value that was read after the restore point.
+    PastCollision,
+    /// To the furthest of its own values in the owning column, if that is further than the value
+    /// that was read. For a sequence that may have been restarted in between.
     AtLeastColumn,
 }
 
-/// Sets sequences. Idempotent.
+/// Sets sequences, and describes those that the server refused to set. Idempotent. The session
+/// must be outside a transaction.
 ///
 /// # Errors
-/// Any server error, with the name of the sequence.
-pub async fn restore(
-    session: &Session,
-    values: &[SequenceValue],
-    to: SequenceMode,
-) -> Result<(), Fault> {
+/// A transient server error.
+pub async fn restore(session: &Session, values: &[SequenceValue]) -> Result<Vec<String>, Fault> {
     let known: Vec<&SequenceValue> = values.iter().filter(|value| !value.is_unknown).collect();
+    let mut refused = Vec::new();
     for batch in known.chunks(BATCH) {
         let sql: Vec<String> = batch.iter().map(|value| set_statement(value)).collect();
-        run(session, "cannot set sequences", &sql.join(";\n")).await?;
-    }
-    let is_raised = |value: &&SequenceValue| to == SequenceMode::AtLeastColumn || value.is_unknown;
-    for value in values.iter().filter(is_raised) {
-        if let Some(sql) = raise_statement(value) {
-            let context = format!("cannot set sequence {}.{}", value.schema, value.name);
-            run(session, &context, &sql).await?;
+        if try_to_run(session, &sql.join(";\n")).await?.is_none() {
+            continue;
+        }
+        for (value, sql) in batch.iter().zip(&sql) {
+            refused.extend(try_to_run(session, sql).await?.map(|fault| {
+                let (name, last) = (value.name.escape_debug(), value.last_value);
+                format!(
+                    "sequence {name} does not have its value {last}: {}",
+                    fault.message
+                )
+            }));
         }
     }
-    Ok(())
+    for sql in values.iter().filter_map(raise_statement) {
+        // Nothing can collide if the table is not restored, or its column holds no numbers.
+        try_to_run(session, &sql).await?;
+    }
+    Ok(refused)
+}
+
+/// Runs statements, and returns the error if the server refuses them for good.
+async fn try_to_run(session: &Session, sql: &str) -> Result<Option<Fault>, Fault> {
+    match run(session, "cannot set sequences", sql).await {
+        Err(fault) if fault.is_retryable() => Err(fault),
+        other => Ok(other.err()),
+    }
 }
 
 /// Returns an expression for the sequence. It is null, and nothing is set, in two cases: the
@@ -248,27 +270,54 @@ fn set_statement(value: &SequenceValue) -> String {
     )
 }
 
-/// Returns a statement that advances the sequence to its column's furthest value, if that is
-/// further. A non-integer column never moves the sequence.
+/// Returns the statement that advances a sequence past its column's values, if its mode asks for
+/// that. Only values count that the sequence could give out, and that leave it another one.
 fn raise_statement(value: &SequenceValue) -> Option<String> {
     let (schema, table, column) = value.owned_by.as_ref()?;
-    let beyond = if value.increment < 0 { "<" } else { ">" };
-    let is_further = match value.is_unknown {
-        true => "m.v IS NOT NULL".to_owned(),
-        false => format!("m.v {beyond} {}", value.last_value),
+    let (table, column) = (qualified(schema, table), format!("t.{}", quote(column)));
+    let (furthest, reaches, bounds) = match value.increment < 0 {
+        true => ("min", "<=", "s.seqmin - s.seqincrement AND s.seqmax"),
+        false => ("max", ">=", "s.seqmin AND s.seqmax - s.seqincrement"),
+    };
+    let step = if value.is_called { value.increment } else { 0 };
+    let next = match value.is_unknown {
+        true => "s.seqstart".to_owned(),
+        false => format!("({})", value.last_value.checked_add(step)?),
+    };
+    let condition = match value.mode {
+        _ if value.is_unknown => String::new(),
+        SequenceMode::Captured => return None,
+        SequenceMode::PastCollision => {
+            format!(
+                " AND NOT s.seqcycle AND EXISTS (SELECT FROM {table} AS t WHERE {column} = {next})"
+            )
+        }
+        SequenceMode::AtLeastColumn => " AND NOT s.seqcycle".to_owned(),
     };
     Some(format!(
-        "SELECT pg_catalog.setval({}, m.v, true) FROM {} AS m WHERE {is_further}",
-        reference(value),
-        furthest(value, column, &qualified(schema, table)),
+        "SELECT pg_catalog.setval(s.seqrelid, m.v::pg_catalog.int8, true) FROM pg_catalog.pg_sequence AS s, \
+         LATERAL (SELECT pg_catalog.{furthest}({column}) AS v FROM {table} AS t WHERE {column} BETWEEN {bounds} \
+                  AND ({column}::pg_catalog.numeric - {next}) % s.seqincrement = 0) AS m \
+         WHERE s.seqrelid = {} AND m.v {reaches} {next}{condition}",
+        reference(value)
     ))
 }
 
-/// Returns a subquery for the column's furthest value `v`, in the direction of the sequence.
-pub(crate) fn furthest(value: &SequenceValue, column: &str, table: &str) -> String {
-    let furthest = if value.increment < 0 { "min" } else { "max" };
-    let column = quote(column);
-    format!("(SELECT {furthest}({column})::bigint AS v FROM {table})")
+impl SequenceValue {
+    /// Takes an earlier reading into account. If this one is behind it, the sequence was restarted
+    /// in between.
+    pub(crate) fn allow_for_restart(&mut self, earlier: &Self) {
+        let place = |it: &Self| {
+            (
+                i128::from(it.last_value) * i128::from(self.increment),
+                it.is_called,
+            )
+        };
+        if !self.is_unknown && !earlier.is_unknown && place(self) < place(earlier) {
+            (self.last_value, self.is_called) = (earlier.last_value, earlier.is_called);
+            self.mode = SequenceMode::AtLeastColumn;
+        }
+    }
 }
 
 #[cfg(test)]
@@ -287,6 +336,7 @@ mod tests {
             owned_by: Some(("s".to_owned(), "t".to_owned(), "c".to_owned())),
             is_unknown: false,
             why_unknown: None,
+            mode: SequenceMode::AtLeastColumn,
         };
         let set = set_statement(&value);
         assert!(
@@ -295,7 +345,7 @@ mod tests {
         );
         let raise = raise_statement(&value).expect("owned");
         assert!(
-            raise.contains("min(\"c\")") && raise.ends_with("m.v < -5"),
+            raise.contains("min(t.\"c\")") && raise.contains("m.v <= (-6)"),
             "{raise}"
         );
     }

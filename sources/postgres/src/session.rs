@@ -20,7 +20,7 @@ pub use cancel::Canceller;
 pub use copy_out::CopyOut;
 pub use error::{describe, fault, is_password_missing};
 pub(crate) use error::{is_permanent_read_error, server_fault, sql_state};
-pub(crate) use locks::name_holders;
+pub(crate) use locks::{LockBackoff, is_lock_timeout, name_holders};
 pub use pinned::Purpose;
 pub(crate) use pinned::data_settings;
 pub(crate) use transport::{Channel, Stream, open};
@@ -46,8 +46,7 @@ pub const STATEMENT_DEADLINE: Duration = Duration::from_secs(60);
 /// on a slow disk, and a filter may skip many rows.
 pub const STALL_DEADLINE: Duration = Duration::from_secs(600);
 
-/// How long a session waits for a lock before it gives up, so that it stops blocking the
-/// application.
+/// How long a session that holds no lock waits for one, before it gives up.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An expression for the number of client connections. Without `pg_read_all_stats`, the backend
@@ -78,6 +77,7 @@ impl Session {
     /// if it rejects the role. `NotFound` if the database does not exist. `Unsupported` for a
     /// version below 14, or a connection that does not keep its settings (a pooler).
     pub async fn connect(env: &Env, dsn: &Dsn, purpose: Purpose) -> Result<Self, Fault> {
+        let dsn = &dsn.with_fresh_password(env).await?;
         let opened = tokio::time::timeout(dsn.connect_timeout, Self::start(env, dsn, purpose));
         match opened.await {
             Ok(session) => session,

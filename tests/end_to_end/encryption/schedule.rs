@@ -135,13 +135,15 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
     run(&incremental).await;
     let second = ran(&cluster, &incremental, 1).await;
     assert!(is_on(&second, &first), "{}", second.path);
-    let by_hand = cluster.backup_request(true, false);
-    let fault = cluster.client().submit_backup(by_hand).await;
-    let fault = fault.expect_err("no key").message;
+    let by_hand = cluster
+        .client()
+        .submit_backup(cluster.backup_request(true, false));
+    let by_hand = by_hand.await.expect("a backup with the schedule's keys");
     assert!(
-        fault.contains("is encrypted, and no key was given"),
-        "{fault}"
+        by_hand.notes.concat().contains("has the keys of schedule"),
+        "{by_hand:?}"
     );
+    cluster.succeeded(by_hand.job).await;
 
     // A key change reports an unreachable KMS and changes nothing.
     let alter = format!("schedule alter {incremental}");

@@ -51,6 +51,9 @@ impl RestoreLine {
             options.push(("--from", typed_collection(store)));
         }
         options.push(("--to", to));
+        if arguments.options.parsed.recovery_point.is_some() {
+            options.push(("--as-of", "latest".to_owned()));
+        }
         let keys = &arguments.keys;
         if let Some(file) = &keys.passphrase_file {
             options.push(("--passphrase-file", file.clone()));

@@ -10,6 +10,7 @@ use super::destination::NamedDatabase;
 use super::{LATEST, RestoreInvocation, invalid};
 use crate::commands::typed_collection;
 use crate::context::Context;
+use crate::output::printable_lines;
 use crate::server_address::MAINTENANCE;
 use crate::typed_line;
 
@@ -123,7 +124,7 @@ impl RestoreInvocation {
         context: &Context,
         api: &dyn ControlApi,
     ) -> Result<Option<String>, Fault> {
-        let shown = api.show_backup(self.chain(&self.arguments.subdir)).await?;
+        let shown = self.show_chain(api).await?;
         let newest = ChainContents::read(shown);
         if let ChainScope::Tables(tables) = newest.what {
             self.arguments.target.table = tables;
@@ -154,7 +155,10 @@ impl RestoreInvocation {
             self.arguments.target.database = all;
             return Ok(only_one(newest.databases()));
         };
-        self.arguments.subdir.clone_from(&chosen.subdir);
+        // A named chain is read alone, even if another one has the time or a newer one is lost.
+        if chosen.subdir != newest.subdir {
+            self.arguments.subdir.clone_from(&chosen.subdir);
+        }
         self.arguments.target.database = vec![chosen.database.clone()];
         Ok(Some(chosen.database.clone()))
     }
@@ -274,7 +278,9 @@ fn ask(what: &str, names: &[String], has_all: bool) -> Result<Option<usize>, Fau
     };
     loop {
         let question = format!("{what}\nWhich one do you want to restore{all}? ");
-        let _ = stderr().lock().write_all(question.as_bytes());
+        let _ = stderr()
+            .lock()
+            .write_all(printable_lines(&question).as_bytes());
         let mut line = String::new();
         let length = stdin().lock().read_line(&mut line).unwrap_or_default();
         let answer = line.trim();

@@ -1,12 +1,12 @@
 //! Resolves table names that lack their database or schema.
 
-use holdfast_client::{ControlApi, v1};
-use holdfast_types::Fault;
+use holdfast_client::ControlApi;
+use holdfast_types::{Fault, printable};
 use std::collections::BTreeSet;
 
 use super::{RestoreInvocation, invalid};
-use crate::commands::table_in;
 use crate::context::Context;
+use crate::table_name::{split_name, table_in};
 
 /// The number of dots in a fully qualified PostgreSQL table name.
 const DOTS: usize = 2;
@@ -19,15 +19,11 @@ impl RestoreInvocation {
         context: &Context,
         api: &dyn ControlApi,
     ) -> Result<(), Fault> {
-        let is_whole = |table: &String| table.matches('.').count() >= DOTS;
+        let is_whole = |table: &String| split_name(table).len() > DOTS;
         if self.arguments.target.table.iter().all(is_whole) {
             return Ok(());
         }
-        let request = v1::ShowBackupRequest {
-            as_of: String::new(),
-            ..self.chain(&self.arguments.subdir)
-        };
-        let shown = api.show_backup(request).await?;
+        let shown = self.show_chain(api).await?;
         let tables = shown.layers.into_iter().flat_map(|layer| layer.tables);
         let tables = tables.filter(|table| !table.table.is_empty());
         let held: BTreeSet<String> = tables
@@ -35,9 +31,8 @@ impl RestoreInvocation {
             .collect();
         for table in &mut self.arguments.target.table {
             if let Some(whole) = whole_name(table, &held)? {
-                context
-                    .output
-                    .note(format!("table {table} resolves to {whole}"));
+                let note = printable(&format!("table {table} resolves to {whole}"));
+                context.output.note(note);
                 *table = whole;
             }
         }
@@ -50,9 +45,14 @@ impl RestoreInvocation {
 fn whole_name(typed: &str, held: &BTreeSet<String>) -> Result<Option<String>, Fault> {
     let databases = held.iter().filter_map(|table| table.split('.').next());
     let databases: BTreeSet<&str> = databases.collect();
-    let (first, last) = typed.split_once('.').unwrap_or(("", typed));
+    let parts = split_name(typed);
+    let (first, last) = match parts.as_slice() {
+        [last] => ("", last.as_str()),
+        [first, last] => (first.as_str(), last.as_str()),
+        _ => return Ok(None),
+    };
     let is_database = databases.contains(first);
-    if typed.matches('.').count() >= DOTS || held.contains(typed) || is_database && last == "*" {
+    if held.contains(&parts.join(".")) || is_database && last == "*" {
         return Ok(None);
     }
     let find = |is_of_schema: bool| -> BTreeSet<String> {

@@ -5,7 +5,7 @@ use holdfast_proto::{CheckWhat, from_json, wire_to_fault};
 use holdfast_types::{
     ExclusionPatterns, Fault, MemberName, Position, RestoreSpec, TableName, Target, Timestamp,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::core::Core;
@@ -26,11 +26,13 @@ const UNKNOWN: &str =
 /// Gives all restored tables the same suffix if one of their names is taken, so that foreign keys
 /// between them still refer to each other. Returns a note for the requester. This does not read the
 /// backup, so partitions that are restored with their table are not checked.
+///
+/// If the user has chosen no members, tables that only some of them lack go back to those alone.
 pub(super) async fn free_names(
     core: &Core,
     spec: &mut RestoreSpec,
     newest: &Manifest,
-    exclude: &ExclusionPatterns,
+    (exclude, has_chosen_members): (&ExclusionPatterns, bool),
     utc_offset: i32,
 ) -> Option<String> {
     if !spec.into_existing || !spec.kind.descriptor().has_schemas {
@@ -48,10 +50,18 @@ pub(super) async fn free_names(
         Ok(Err(fault)) if !fault.is_retryable() => return None,
         Ok(Err(_)) | Err(_) => return Some(UNKNOWN.to_owned()),
     };
-    if !taken.contains("") {
+    let occupied = taken.iter().filter(|(_, taken)| taken.contains(""));
+    let occupied: Vec<&str> = occupied.map(|(member, _)| member.as_str()).collect();
+    if occupied.is_empty() {
         return None;
     }
-    let ending = endings.into_iter().find(|it| !taken.contains(it))?;
+    let names = (spec.members.iter()).map(|it| new_names(spec, newest, exclude, &it.from));
+    let are_alike = BTreeSet::from_iter(names).len() == 1;
+    if occupied.len() < taken.len() && are_alike && !has_chosen_members {
+        return Some(leave_out_members(spec, &occupied));
+    }
+    let is_free = |ending: &String| taken.values().all(|taken| !taken.contains(ending));
+    let ending = endings.into_iter().find(is_free)?;
     let tables = match &spec.target {
         Target::Tables(tables) => tables.as_slice(),
         Target::Source | Target::Databases(_) => &[],
@@ -70,6 +80,18 @@ pub(super) async fn free_names(
     Some(note)
 }
 
+/// Removes the members that still have the tables from a restore. Returns a note.
+fn leave_out_members(spec: &mut RestoreSpec, occupied: &[&str]) -> String {
+    spec.members
+        .retain(|it| !occupied.contains(&it.member.name.as_str()));
+    let left = Vec::from_iter(spec.members.iter().map(|it| it.member.name.as_str()));
+    format!(
+        "restoring only on member {}, where the names are free; to restore beside the tables on {} too, choose that member",
+        left.join(", "),
+        occupied.join(", ")
+    )
+}
+
 /// Returns the names that the tables of one member of the backup would get.
 fn new_names(
     spec: &RestoreSpec,
@@ -84,7 +106,7 @@ fn new_names(
     tables.map(|table| spec.new_name(table)).collect()
 }
 
-/// Returns the suffixes for which one of the names is taken on some member.
+/// Returns, by member, the suffixes for which one of the names is taken.
 async fn taken_endings(
     core: &Core,
     term: &LeaderTerm,
@@ -92,7 +114,7 @@ async fn taken_endings(
     newest: &Manifest,
     exclude: &ExclusionPatterns,
     endings: &[String],
-) -> Result<BTreeSet<String>, Fault> {
+) -> Result<BTreeMap<String, BTreeSet<String>>, Fault> {
     let mut questions = Vec::new();
     for member in &spec.members {
         let names = new_names(spec, newest, exclude, &member.from);
@@ -101,13 +123,13 @@ async fn taken_endings(
             questions.push((member.member.clone(), what));
         }
     }
-    let mut taken = BTreeSet::new();
+    let mut taken = BTreeMap::new();
     for member in look_at_all(core, term, spec.kind, questions).await? {
         if let Some(fault) = member.fault {
             return Err(wire_to_fault(fault));
         }
-        let found: Vec<String> = from_json(member.report.as_bytes(), "report")?;
-        taken.extend(found);
+        let found = from_json(member.report.as_bytes(), "report")?;
+        taken.insert(member.name, found);
     }
     Ok(taken)
 }

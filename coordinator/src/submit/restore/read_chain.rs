@@ -5,13 +5,15 @@
 //! newest backup no longer has the target and its last state is requested.
 
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
-use holdfast_format::Chain;
+use holdfast_format::{
+    Chain, ChosenPoint, DatabaseRun, PointRequest, RestorePlan, describe_log_end,
+};
 use holdfast_types::{
-    AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Position, Target, Timestamp,
+    AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Millis, Position, Target, Timestamp,
 };
 
 use super::RestoreRequest;
-use super::from_log::{LogCoverage, after_layer, latest, locate};
+use super::from_log::{after_layer, list_for, log_point};
 use super::members::{chosen_members, member_of_log};
 use crate::core::Core;
 
@@ -25,14 +27,24 @@ pub(super) struct RestoreChain {
     pub(super) encryption: Option<ChainKey>,
     /// A note that this is not the newest chain, or that it is not read to its end.
     pub(super) note: Option<String>,
-    /// The end of the last layer that has the target, if that is not the chain's end.
-    pub(super) last_state: Option<Hlc>,
-    /// Whether the chain's collected log reaches the restore point.
-    pub(super) log: LogCoverage,
+    request: PointRequest,
+    /// The collected log that the request needs.
+    pub(super) runs: Vec<DatabaseRun>,
     /// The collected log after the last state's layer, as far as it may still have the target.
-    pub(super) last_log: Option<LogPoint>,
+    last_log: Option<LogPoint>,
     /// The collection, with the chain's key.
+    pub(super) store: CollectionStore,
+    /// The newest chain, if the log of this older one reaches further.
+    pub(super) later_chain: Option<Box<Self>>,
+}
+
+/// Opens the chains of a collection for a request.
+struct ChainFinder<'a> {
+    core: &'a Core,
+    parsed: &'a RestoreRequest,
     store: CollectionStore,
+    /// The chain that the user named, or else the newest one.
+    chosen: ChainSelection,
 }
 
 /// Finds and opens the chain.
@@ -48,162 +60,268 @@ pub(super) async fn find_chain(
 ) -> Result<RestoreChain, Fault> {
     let store = core.open_existing(&parsed.collection).await?;
     let what = format!("reading the chain in {}", parsed.collection);
-    let chosen = core.bounded(&what, store.choose(&parsed.subdir)).await?;
-    let newest = open(core, parsed, &store, &chosen).await?;
-    let is_given = !parsed.subdir.eq_ignore_ascii_case("LATEST");
-    if parsed.as_of == Some(AsOf::Latest) {
-        let finding = find_latest(core, parsed, &store, (&chosen.full, is_given), newest);
-        return Box::pin(finding).await;
-    }
-    let position = parsed.as_of.map(|as_of| as_of.resolve(now));
-    let is_named = parsed.target != Target::Source;
-    if parsed.last_state && is_named && position.is_none() && !is_given {
-        let finding = find_last_state(core, parsed, &store, &chosen.full, newest);
-        let found = Box::pin(finding).await?.with_last_log(parsed).await?;
-        return Ok(found.mention_log(parsed).await);
-    }
-    let Some(position) = position else {
-        return Ok(newest.mention_log(parsed).await);
+    let chosen = core.bounded(what, store.choose(&parsed.subdir)).await?;
+    let finder = ChainFinder {
+        core,
+        parsed,
+        store,
+        chosen,
     };
-    let newest = newest.at(parsed, position).await?;
-    if is_given || newest.covers(parsed, position) {
-        return Ok(newest);
+    match parsed.as_of {
+        Some(AsOf::Latest) => Box::pin(finder.find_latest()).await,
+        Some(as_of) => Box::pin(finder.find_covering(as_of.resolve(now))).await,
+        None => {
+            let mut found = finder.open(&finder.chosen).await?;
+            if parsed.last_state && parsed.target != Target::Source && !parsed.names_chain() {
+                found = Box::pin(finder.find_last_state(found)).await?;
+                found = found.with_last_log(parsed).await?;
+            }
+            Ok(found.mention_log(parsed).await)
+        }
     }
-    let summaries = core.bounded(&what, store.summaries()).await?;
-    let older = summaries.iter().rev();
-    let older = older.filter(|it| it.full < chosen.full && begins_before(it, position));
-    let (mut others, mut closed) = (Vec::new(), None);
-    for summary in older.take(MOST_CHAINS) {
+}
+
+impl ChainFinder<'_> {
+    async fn open(&self, chosen: &ChainSelection) -> Result<RestoreChain, Fault> {
+        let (core, parsed) = (self.core, self.parsed);
+        let opening = (parsed.keys).open(core, &parsed.collection, &self.store, &chosen.full);
+        let open = opening.await?;
+        let what = format!("reading the chain {} in {}", chosen.full, parsed.collection);
+        let chain = core.bounded(what, open.store.load_chosen(chosen)).await?;
+        Ok(RestoreChain {
+            chain,
+            encryption: open.key,
+            note: None,
+            request: PointRequest::End,
+            runs: Vec::new(),
+            last_log: None,
+            store: open.store,
+            later_chain: None,
+        })
+    }
+
+    /// Like [`Self::open`]. The inner error means that the chain has other keys, or is damaged.
+    async fn try_open(&self, full: &str) -> Result<Result<RestoreChain, Fault>, Fault> {
         let chosen = ChainSelection {
-            full: summary.full.clone(),
+            full: full.to_owned(),
             last: None,
         };
-        let found = match open(core, parsed, &store, &chosen).await {
-            Ok(found) => found,
-            Err(fault) if fault.is_retryable() => return Err(fault),
-            // The chain has other keys, or is damaged.
-            Err(fault) => {
-                closed = closed.or(ends_after(summary, position).then_some(fault));
-                continue;
+        match self.open(&chosen).await {
+            Err(fault) if fault.is_retryable() => Err(fault),
+            opened => Ok(opened),
+        }
+    }
+
+    /// Lists the chains before the chosen one, newest first.
+    async fn list_older(&self) -> Result<Vec<ChainSummary>, Fault> {
+        let what = format!("reading the chains in {}", self.parsed.collection);
+        let summaries = self.core.bounded(what, self.store.summaries()).await?;
+        let older = summaries.into_iter().rev();
+        Ok(older.filter(|it| it.full < self.chosen.full).collect())
+    }
+
+    /// Finds the newest chain that covers a position.
+    async fn find_covering(&self, position: Position) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        if parsed.names_chain() {
+            return self.open(&self.chosen).await?.at(parsed, position).await;
+        }
+        // The keys may have changed since, so the newest chain need not open.
+        let (mut read, mut closed) = (Vec::new(), None);
+        match self.try_open(&self.chosen.full).await? {
+            Ok(newest) => {
+                let newest = newest.at(parsed, position).await?;
+                if newest.surely_covers() {
+                    return Ok(newest);
+                }
+                read.push(newest);
+            }
+            Err(fault) => closed = Some(fault),
+        }
+        let older = self.list_older().await?;
+        // A chain's name may come from a clock that is ahead, so try one that seems to start later.
+        let later = older.iter().take_while(|it| !begins_before(it, position));
+        let skipped = later.count().saturating_sub(1);
+        for summary in older.iter().skip(skipped).take(MOST_CHAINS) {
+            let may_have_it = begins_before(summary, position) && ends_after(summary, position);
+            let found = match self.try_open(&summary.full).await? {
+                Ok(found) if read.iter().all(|it| it.is_of_same_source(&found)) => found,
+                Ok(_) => continue,
+                Err(fault) => {
+                    let context = "cannot read a chain that may cover the requested time";
+                    closed = closed.or(may_have_it.then(|| fault.context(context)));
+                    continue;
+                }
+            };
+            let found = found.at(parsed, position).await?;
+            if found.surely_covers() {
+                return Ok(found.instead_of_newest(position, &summary.full));
+            }
+            read.push(found);
+            // All older chains ended before the position.
+            if !ends_after(summary, position) {
+                break;
+            }
+        }
+        if let Some(place) = read.iter().position(|it| it.choose_point().is_ok()) {
+            return Ok(read.swap_remove(place));
+        }
+        closed.map_or_else(|| refuse(read, position), Err)
+    }
+
+    /// Finds the latest restorable time. The log of an older chain may reach further than the
+    /// newest chain: just after a full, or if that full started no chain.
+    async fn find_latest(&self) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        if parsed.names_chain() {
+            return self.open(&self.chosen).await?.at_latest(parsed).await;
+        }
+        let newest = match self.try_open(&self.chosen.full).await? {
+            Ok(newest) => Ok(newest.at_latest(parsed).await?),
+            closed => closed,
+        };
+        let end = match &newest {
+            Ok(found) if found.time_in_log().is_some() => return newest,
+            Ok(found) => found.chain.last().map(|it| it.manifest.ended_by().wall),
+            Err(_) => {
+                let indexed = self.store.newest_indexed(&self.chosen.full);
+                let indexed = self.core.bounded("reading the index", indexed).await?;
+                Some(indexed.map_or(Timestamp::MAX, |(end, _)| end.wall))
             }
         };
-        if !is_of_one_source(&found.chain, &newest.chain) {
-            continue;
+        let Some(mut followed) = self.find_followed(newest.as_ref().ok()).await? else {
+            return newest;
+        };
+        if followed.time_in_log() <= end {
+            return newest;
         }
-        let found = found.at(parsed, position).await?;
-        if found.covers(parsed, position) {
-            let note = format!(
-                "{} is restored from the chain {}: the newest one does not cover it",
-                AsOf::from(position),
-                summary.full
-            );
-            return Ok(RestoreChain {
-                note: Some(note),
-                ..found
-            });
-        }
-        others.push(found.chain);
-        // All older chains ended before the position.
-        if !ends_after(summary, position) {
-            break;
-        }
+        followed.later_chain = newest.ok().map(Box::new);
+        Ok(followed)
     }
-    match (position, closed) {
-        (_, Some(fault)) => {
-            Err(fault.context("cannot read a chain that may cover the requested time"))
+
+    /// Opens the newest of the older chains that has a log, at the end of that log.
+    async fn find_followed(
+        &self,
+        newest: Option<&RestoreChain>,
+    ) -> Result<Option<RestoreChain>, Fault> {
+        for summary in self.list_older().await?.iter().take(MOST_CHAINS) {
+            let what = format!("listing the collected log in {}", self.parsed.collection);
+            if self
+                .core
+                .bounded(what, self.store.log_until(&summary.full))
+                .await?
+                .is_some()
+                && let Ok(found) = self.try_open(&summary.full).await?
+                && newest.is_none_or(|newest| found.is_of_same_source(newest))
+            {
+                return found.at_latest(self.parsed).await.map(Some);
+            }
         }
-        (Position::Hlc(at), None) => {
-            others.insert(0, newest.chain);
-            Err(newest.log.explain(Chain::not_covered_by(&others, at)))
+        Ok(None)
+    }
+
+    /// Finds the newest state that contains the whole target. If there is none, returns the newest
+    /// chain, which later reports what it lacks.
+    async fn find_last_state(&self, newest: RestoreChain) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        let members = chosen_members(&parsed.members);
+        let end = newest.chain.last().map(|layer| layer.manifest.end);
+        match newest.chain.newest_with(&parsed.target, &members) {
+            Some(last) if Some(last) == end => return Ok(newest),
+            Some(last) => return Ok(newest.up_to(last, parsed)),
+            None => {}
         }
-        _ => Ok(newest),
+        for summary in self.list_older().await?.iter().take(MOST_CHAINS) {
+            if let Ok(found) = self.try_open(&summary.full).await?
+                && let Some(last) = found.chain.newest_with(&parsed.target, &members)
+                && found.is_of_same_source(&newest)
+            {
+                return Ok(found.up_to(last, parsed));
+            }
+        }
+        Ok(newest)
     }
 }
 
-/// Finds the latest restorable time. Just after a full, the previous chain's log may reach further
-/// than the new chain.
-async fn find_latest(
-    core: &Core,
-    parsed: &RestoreRequest,
-    store: &CollectionStore,
-    (newest_full, is_given): (&str, bool),
-    newest: RestoreChain,
-) -> Result<RestoreChain, Fault> {
-    let newest = newest.at_latest(parsed).await?;
-    if is_given || matches!(newest.log, LogCoverage::Covered(_)) {
-        return Ok(newest);
-    }
-    let what = format!("reading the chains in {}", parsed.collection);
-    let summaries = core.bounded(what, store.summaries()).await?;
-    let Some(previous) = summaries.iter().rfind(|it| it.full.as_str() < newest_full) else {
+/// Refuses a time that none of the chains covers. For an LSN, returns the newest chain instead.
+fn refuse(read: Vec<RestoreChain>, position: Position) -> Result<RestoreChain, Fault> {
+    let mut read = read.into_iter();
+    let newest = (read.next())
+        .ok_or_else(|| Fault::new(ErrorCode::Internal, "a restore has read no chain"))?;
+    let Position::Hlc(at) = position else {
         return Ok(newest);
     };
-    let chosen = ChainSelection {
-        full: previous.full.clone(),
-        last: None,
-    };
-    let previous = match open(core, parsed, store, &chosen).await {
-        Ok(found) if is_of_one_source(&found.chain, &newest.chain) => found,
-        Err(fault) if fault.is_retryable() => return Err(fault),
-        // The chain is of another source, has other keys, or is damaged.
-        _ => return Ok(newest),
-    };
-    let previous = previous.at_latest(parsed).await?;
-    let end = newest.chain.last().map(|it| Position::Hlc(it.manifest.end));
-    Ok(match &previous.log {
-        LogCoverage::Covered(from_log) if end.is_some_and(|end| from_log.at > end) => previous,
-        _ => newest,
-    })
-}
-
-/// Finds the newest state that contains the whole target. If there is none, returns the newest
-/// chain, which later reports what it lacks.
-async fn find_last_state(
-    core: &Core,
-    parsed: &RestoreRequest,
-    store: &CollectionStore,
-    newest_full: &str,
-    newest: RestoreChain,
-) -> Result<RestoreChain, Fault> {
-    let members = chosen_members(&parsed.members);
-    let end = newest.chain.last().map(|layer| layer.manifest.end);
-    let last = newest.chain.newest_with(&parsed.target, &members);
-    if last.is_some() {
-        return Ok(newest.up_to(last.filter(|_| last != end), parsed));
-    }
-    let what = format!("reading the chains in {}", parsed.collection);
-    let summaries = core.bounded(what, store.summaries()).await?;
-    let older = summaries.iter().rev();
-    let older = older.filter(|it| it.full.as_str() < newest_full);
-    for summary in older.take(MOST_CHAINS) {
-        let chosen = ChainSelection {
-            full: summary.full.clone(),
-            last: None,
-        };
-        let found = match open(core, parsed, store, &chosen).await {
-            Ok(found) => found,
-            Err(fault) if fault.is_retryable() => return Err(fault),
-            // The chain has other keys, or is damaged.
-            Err(_) => continue,
-        };
-        let last = found.chain.newest_with(&parsed.target, &members);
-        if last.is_some() && is_of_one_source(&found.chain, &newest.chain) {
-            return Ok(found.up_to(last, parsed));
-        }
-    }
-    Ok(newest)
+    let mut chains = vec![newest.chain];
+    chains.extend(read.map(|it| it.chain));
+    let fault = Chain::not_covered_by(&chains, at);
+    Err(chains[0].explain_refusal(fault, &newest.request, &newest.runs))
 }
 
 impl RestoreChain {
-    /// Looks for a position in the chain's collected log.
-    async fn at(self, parsed: &RestoreRequest, position: Position) -> Result<Self, Fault> {
-        // The history of a source that is read by versions has no gaps, unlike its log.
-        let is_logged = (self.chain.last()).is_some_and(|layer| layer.manifest.kind.is_logged());
-        if !parsed.reads_log || (!is_logged && covers(&self.chain, parsed, position)) {
-            return Ok(self);
+    fn choose_point(&self) -> Result<ChosenPoint<'_>, Fault> {
+        self.chain.choose_point(&self.request, &self.runs)
+    }
+
+    /// Determines what is restored, as of when, and from which part of the log.
+    pub(super) fn plan(
+        &self,
+        parsed: &RestoreRequest,
+    ) -> Result<(RestorePlan, Option<LogPoint>), Fault> {
+        let point = self.choose_point()?;
+        let plan = self.chain.plan_point(&point, &parsed.target)?;
+        let log = match point.segments.is_empty() {
+            true => self.last_log.clone(),
+            false => Some(log_point(point.segments, parsed, false)),
+        };
+        Ok((plan, log))
+    }
+
+    /// Returns the time that is restored, if it lies in the collected log.
+    fn time_in_log(&self) -> Option<Timestamp> {
+        let point = self.choose_point().ok()?;
+        point.at.time().filter(|_| !point.segments.is_empty())
+    }
+
+    /// Returns whether no older chain can serve the request better. That includes a request that no
+    /// chain could serve, which planning then reports.
+    fn surely_covers(&self) -> bool {
+        match self.choose_point() {
+            Ok(point) => !point.may_precede_full(),
+            Err(fault) => fault.code != ErrorCode::NotCovered,
         }
-        let log = Box::pin(locate((&self.store, &self.chain), parsed, position)).await?;
-        Ok(Self { log, ..self })
+    }
+
+    fn is_of_same_source(&self, other: &Self) -> bool {
+        let source = |chain: &Chain| {
+            let manifest = chain.last().map(|layer| &layer.manifest);
+            manifest.map(|manifest| (manifest.source.clone(), manifest.kind))
+        };
+        source(&self.chain) == source(&other.chain)
+    }
+
+    /// Lists the log for a request.
+    async fn ask(self, parsed: &RestoreRequest, request: PointRequest) -> Result<Self, Fault> {
+        let runs = Box::pin(list_for((&self.store, &self.chain), parsed, &request)).await?;
+        Ok(Self {
+            request,
+            runs,
+            ..self
+        })
+    }
+
+    async fn at(self, parsed: &RestoreRequest, position: Position) -> Result<Self, Fault> {
+        let request = match position {
+            Position::Hlc(time) => PointRequest::Time(time),
+            Position::Lsn(place) => {
+                let member = member_of_log(&self.chain, &parsed.members, place)?;
+                PointRequest::Lsn(member.clone(), place)
+            }
+            other => {
+                let message = format!("cannot restore as of {other}");
+                return Err(Fault::new(ErrorCode::Unsupported, message));
+            }
+        };
+        self.ask(parsed, request).await
     }
 
     /// Looks for the end of the chain's collected log, and notes what it is.
@@ -211,18 +329,24 @@ impl RestoreChain {
         if !parsed.reads_log {
             return Ok(self);
         }
-        let log = Box::pin(latest((&self.store, &self.chain), parsed)).await?;
-        let at_end = "restoring the end of the newest backup";
-        let note = Some(match &log {
-            LogCoverage::Covered(from_log) => {
-                format!("restoring as of {}", AsOf::from(from_log.at))
+        let found = self.ask(parsed, PointRequest::Latest).await?;
+        let note = Some(match found.time_in_log() {
+            Some(time) => format!("restoring as of {time}"),
+            None => {
+                let why = describe_log_end(&found.runs);
+                let why = why.as_deref().unwrap_or("no collected log follows it");
+                format!("restoring the end of the newest backup, because {why}")
             }
-            LogCoverage::Short(why) | LogCoverage::NotYet(why) => {
-                format!("{at_end}, because {why}")
-            }
-            LogCoverage::Absent => format!("{at_end}, because no collected log follows it"),
         });
-        Ok(Self { log, note, ..self })
+        Ok(Self { note, ..found })
+    }
+
+    fn instead_of_newest(self, position: Position, full: &str) -> Self {
+        let note = Some(format!(
+            "{} is restored from the chain {full}: the newest one does not cover it",
+            AsOf::from(position)
+        ));
+        Self { note, ..self }
     }
 
     /// Finds the collected log between the layer that ends at `end` and the next one.
@@ -237,7 +361,7 @@ impl RestoreChain {
     /// Continues the last state with the collected log, which has a dropped table's last changes.
     async fn with_last_log(self, parsed: &RestoreRequest) -> Result<Self, Fault> {
         // Several databases would each get their own time.
-        let Some(end) = self.last_state.filter(|_| self.is_one_database(parsed)) else {
+        let (&PointRequest::Time(end), true) = (&self.request, self.is_one_database(parsed)) else {
             return Ok(self);
         };
         let last_log = self.log_after(parsed, end).await?;
@@ -273,81 +397,44 @@ impl RestoreChain {
 
     /// Notes that the collected log has later commits than the chain's end, which is restored.
     async fn mention_log(self, parsed: &RestoreRequest) -> Self {
-        if self.note.is_some() || !parsed.reads_log {
+        if self.note.is_some() {
             return self;
         }
+        let (chain, request) = (&self.chain, PointRequest::Latest);
         // The restore does not need the log, so an error must not stop it.
-        let log = Box::pin(latest((&self.store, &self.chain), parsed)).await;
-        let Ok(LogCoverage::Covered(from_log)) = log else {
-            return self;
-        };
-        let note = Some(format!(
-            "restoring the end of a backup, although the collected log continues until {}: restore as of 'latest' to get those commits too",
-            AsOf::from(from_log.at)
-        ));
+        let runs = Box::pin(list_for((&self.store, chain), parsed, &request)).await;
+        let latest = runs.and_then(|runs| chain.choose_point(&request, &runs));
+        let note = latest.ok().filter(|it| !it.segments.is_empty()).and_then(|latest| {
+            let (end, until) = (chain.last()?.manifest.history_until().wall, latest.at.time()?);
+            let lost = round_up(until.as_micros().saturating_sub(end.as_micros()).div_ceil(1000));
+            Some(format!(
+                "restoring the end of a backup, although the collected log continues until {until}: that leaves out up to {} of commits; restore as of 'latest' to get those commits too",
+                lost.in_words()
+            ))
+        });
         Self { note, ..self }
     }
 
-    /// Returns whether the log or the layers cover a position.
-    fn covers(&self, parsed: &RestoreRequest, position: Position) -> bool {
-        matches!(self.log, LogCoverage::Covered(_)) || covers(&self.chain, parsed, position)
-    }
-
     /// Limits the chain to a state that is not the newest one.
-    fn up_to(self, last_state: Option<Hlc>, parsed: &RestoreRequest) -> Self {
-        let note = last_state.map(|end| {
-            format!(
-                "the newest backup does not have {}: it is restored as of {}, from the last backup that has it",
-                parsed.target, end.wall
-            )
-        });
+    fn up_to(self, end: Hlc, parsed: &RestoreRequest) -> Self {
+        let note = Some(format!(
+            "the newest backup does not have {}: it is restored as of {}, from the last backup that has it",
+            parsed.target, end.wall
+        ));
         Self {
             note,
-            last_state,
+            request: PointRequest::Time(end),
             ..self
         }
     }
 }
 
-async fn open(
-    core: &Core,
-    parsed: &RestoreRequest,
-    store: &CollectionStore,
-    chosen: &ChainSelection,
-) -> Result<RestoreChain, Fault> {
-    let opening = (parsed.keys).open(core, &parsed.collection, store, &chosen.full);
-    let open = opening.await?;
-    let what = format!("reading the chain {} in {}", chosen.full, parsed.collection);
-    let chain = core.bounded(what, open.store.load_chosen(chosen)).await?;
-    Ok(RestoreChain {
-        chain,
-        encryption: open.key,
-        note: None,
-        last_state: None,
-        log: LogCoverage::Absent,
-        last_log: None,
-        store: open.store,
-    })
-}
-
-/// Returns whether a chain covers a position. Also returns true for a position that no chain could
-/// cover, which planning then reports.
-fn covers(chain: &Chain, parsed: &RestoreRequest, position: Position) -> bool {
-    let found = match position {
-        Position::Hlc(at) => chain.resolve_as_of(Some(at)),
-        Position::Lsn(place) => member_of_log(chain, &parsed.members, place)
-            .and_then(|member| chain.resolve_log(member, place)),
-        _ => return true,
-    };
-    !found.is_err_and(|fault| fault.code == ErrorCode::NotCovered)
-}
-
-fn is_of_one_source(one: &Chain, other: &Chain) -> bool {
-    let source = |chain: &Chain| {
-        let manifest = chain.last().map(|layer| &layer.manifest);
-        manifest.map(|manifest| (manifest.source.clone(), manifest.kind))
-    };
-    source(one) == source(other)
+/// Rounds milliseconds up to a whole number of seconds, minutes or hours.
+fn round_up(millis: u64) -> Millis {
+    let unit = [3_600_000, 60_000]
+        .into_iter()
+        .find(|unit| millis > 2 * unit);
+    Millis(millis.next_multiple_of(unit.unwrap_or(1000)))
 }
 
 /// Returns whether a chain's earliest restore point is at or before a position. Always true for an

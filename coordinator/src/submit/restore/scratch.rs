@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use super::members::check_missing;
 use super::read_chain::find_chain;
-use super::{newest_layer, plan, read, resolve_in};
+use super::{newest_layer, read, resolve_in};
 use crate::core::Core;
 use crate::location::{Collection, written};
 use crate::read_keys::ReadKeys;
@@ -57,7 +57,7 @@ pub(crate) async fn submit_scratch_restore(
     parsed.job_options.give_up_after = template.job_options.give_up_after;
     let now = core.env.clock.now();
     let found = find_chain(core, &parsed, now).await?;
-    let plan = plan(&found, &parsed, now)?;
+    let (plan, _) = found.plan(&parsed)?;
     let newest = newest_layer(&found.chain, &plan)?;
     check_missing(newest, &parsed.target, &[], &ExclusionPatterns::default())?;
     let databases = databases_of(&plan);

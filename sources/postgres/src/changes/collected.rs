@@ -1,7 +1,8 @@
 //! The change log as a follower stores it: `pgoutput` messages, each after its length (u32 BE).
 //!
 //! The messages are not interpreted, so they depend on no layer. Whoever reads them translates them
-//! exactly like messages from the slot.
+//! exactly like messages from the slot. The only change is that a replicated transaction has the
+//! time zero, in place of its origin's time.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::TryStreamExt;
@@ -12,6 +13,7 @@ use std::fmt;
 use std::ops::Range;
 
 use super::event::Transaction;
+use super::time_cut::TimeCut;
 use super::translator::transaction;
 use crate::layout::Lsn;
 use crate::pgoutput::{Message, decode};
@@ -38,6 +40,15 @@ pub fn frame(message: &[u8], out: &mut BytesMut) {
     // The protocol limits a message to 1 GiB.
     out.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
     out.put_slice(message);
+}
+
+/// Sets the time of a stored `Begin` message, which `stored` starts with, to zero.
+pub fn erase_time(stored: &mut [u8]) {
+    // The message's kind and the commit's LSN come first.
+    const TIME: Range<usize> = LENGTH + 9..LENGTH + 17;
+    if let Some(time) = stored.get_mut(TIME) {
+        time.fill(0);
+    }
 }
 
 /// Passes each transaction from a position on exactly once.
@@ -117,7 +128,7 @@ pub(super) struct CollectedMessages {
     ahead: Option<Bytes>,
     window: Range<Lsn>,
     /// The messages end before the window's first commit with a later time.
-    until: Timestamp,
+    pub(super) cut: TimeCut,
     is_over: bool,
 }
 
@@ -139,7 +150,7 @@ impl CollectedMessages {
             filter: MessageFilter::new(window.start),
             ahead: None,
             window,
-            until,
+            cut: TimeCut::new(until),
             is_over: false,
         }
     }
@@ -151,8 +162,10 @@ impl CollectedMessages {
                 break;
             };
             self.is_over = begun_by(&message)?.is_some_and(|begun| {
-                let is_later = begun.commit >= self.window.start && begun.time > self.until;
-                is_later || begun.commit >= self.window.end
+                // Overlapping segments repeat transactions.
+                let is_new = begun.commit >= self.filter.next;
+                begun.commit >= self.window.end
+                    || is_new && !self.cut.take(begun.commit, begun.time)
             });
             if !self.is_over {
                 let [description, message] = self.filter.pass(message)?;

@@ -33,7 +33,8 @@ pub struct Transaction {
     /// The LSN of the commit record.
     pub commit: Lsn,
     /// The commit time by the server's clock. It is not always later than the previous commit's.
-    pub time: Timestamp,
+    /// `None` for a replicated transaction, which [`Event::Begin`] may not know yet.
+    pub time: Option<Timestamp>,
     /// The low 32 bits of the top-level transaction's id.
     pub xid: u32,
 }

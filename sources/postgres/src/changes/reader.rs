@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::collected::CollectedMessages;
-use super::{Event, Translator, UnplannedRelation};
+use super::{Event, TimeCut, Translator, UnplannedRelation};
 use crate::copy::CopyRows;
 use crate::exact::parse_lsn;
 use crate::hold;
@@ -87,6 +87,9 @@ pub fn peek_statement(request: &WindowRequest) -> String {
 /// # Errors
 /// A query fails, or [`ErrorCode::DeadlineExceeded`] after [`FLUSH_DEADLINE`].
 pub async fn wait_until_flushed(session: &Session, position: Lsn) -> Result<(), Fault> {
+    if position == Lsn::ZERO {
+        return Ok(());
+    }
     let waited = tokio::time::timeout(FLUSH_DEADLINE, async {
         let mut is_asked = session.info().in_recovery;
         while flushed(session).await? < position {
@@ -252,6 +255,15 @@ impl ChangeStream {
         Self {
             source: MessageSource::Collection(messages),
             translator: Translator::new(window, layouts),
+        }
+    }
+
+    /// For a stream of segments, returns where its time has cut it so far.
+    #[must_use]
+    pub fn time_cut(&self) -> Option<&TimeCut> {
+        match &self.source {
+            MessageSource::Slot(_) => None,
+            MessageSource::Collection(messages) => Some(&messages.cut),
         }
     }
 

@@ -77,7 +77,14 @@ impl Translator {
                 restart_identity,
                 ..
             } => self.truncate(relations, restart_identity),
-            Message::Origin { .. } | Message::Type { .. } | Message::Logical { .. } => Ok(None),
+            Message::Origin { .. } => {
+                // The transaction's time is that of its origin.
+                if let Some(open) = &mut self.open {
+                    open.transaction.time = None;
+                }
+                Ok(None)
+            }
+            Message::Type { .. } | Message::Logical { .. } => Ok(None),
         }
     }
 
@@ -233,12 +240,12 @@ impl Translator {
     }
 }
 
-/// Converts the fields of a `Begin` message.
+/// Converts the fields of a `Begin` message. A time of zero means that there is none.
 pub(super) fn transaction(commit: Lsn, time: i64, xid: u32) -> Transaction {
     let micros = u64::try_from(time.saturating_add(POSTGRES_EPOCH)).unwrap_or_default();
     Transaction {
         commit,
-        time: Timestamp::from_micros(micros),
+        time: (time != 0).then_some(Timestamp::from_micros(micros)),
         xid,
     }
 }
@@ -440,7 +447,10 @@ mod tests {
         let Some(Event::Begin(first)) = events.first() else {
             panic!("it begins with a transaction");
         };
-        assert_eq!(first.time, Timestamp::from_micros(946_684_801_000_000));
+        assert_eq!(
+            first.time,
+            Some(Timestamp::from_micros(946_684_801_000_000))
+        );
         assert_eq!(events.len(), 2 * 4);
     }
 

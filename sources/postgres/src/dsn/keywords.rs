@@ -65,6 +65,7 @@ pub static KEYWORDS: &[Keyword] = &[
     session("sslmode", "PGSSLMODE"),
     session("sslrootcert", "PGSSLROOTCERT"),
     session("sslcert", "PGSSLCERT"),
+    session("password_file", "HOLDFAST_PG_PASSWORD_FILE"),
     session("sslkey", "PGSSLKEY"),
     session("channel_binding", "PGCHANNELBINDING"),
     session("connect_timeout", "PGCONNECT_TIMEOUT"),

@@ -2,7 +2,7 @@
 
 use holdfast_env::Disk;
 use holdfast_env_testing::MemoryDisk;
-use holdfast_types::{ErrorCode, Timestamp};
+use holdfast_types::ErrorCode;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -146,7 +146,7 @@ fn tell(steps: Vec<(u8, Step)>) -> Story {
             Step::Move { .. } | Step::Commit => {
                 events.push(Event::Commit(Transaction {
                     commit: position.commit,
-                    time: Timestamp::from_micros(0),
+                    time: None,
                     xid: 7,
                 }));
                 states.push((Lsn(position.commit.0 + 1), rows.clone()));

@@ -8,7 +8,7 @@ use super::PREFIX;
 use crate::event_triggers::{self, execute_ddl};
 use crate::identifier::{literal, qualified, quote};
 use crate::layout::{DefinitionReason, Handling, Layout, Oid};
-use crate::session::{Session, name_holders};
+use crate::session::{Session, is_lock_timeout, name_holders};
 
 /// The number of relations that one statement adds. This keeps its text small and its locks short.
 const RELATIONS_PER_STATEMENT: usize = 200;
@@ -222,7 +222,10 @@ async fn drop_tables(
         // This rewrites the publication's row, so it counts as a different publication.
         true => "(publish = 'insert, update, delete, truncate')".to_owned(),
     };
-    let sql = format!("ALTER PUBLICATION {publication} SET {what}");
+    let sql = format!(
+        "{}ALTER PUBLICATION {publication} SET {what}",
+        session.wait_briefly()
+    );
     let altered = execute_ddl(session, &sql).await;
     altered.map_err(|fault| fault.context("publishing relations"))
 }
@@ -315,31 +318,74 @@ async fn bad_pages(session: &Session, publication: &str) -> Result<BTreeMap<Oid,
 
 /// Adds or drops relations. The locks conflict with `VACUUM` and DDL, but not with the
 /// application's reads and writes.
+///
+/// A statement for several tables waits only briefly, and is then split. One for a single table
+/// holds nothing while it waits, so it may wait until autovacuum gives way.
 async fn alter(
     session: &Session,
     publication: &str,
     verb: &str,
     tables: &[PublishedTable],
 ) -> Result<(), Fault> {
-    for tables in tables.chunks(RELATIONS_PER_STATEMENT) {
+    let mut batches: Vec<_> = tables.chunks(RELATIONS_PER_STATEMENT).rev().collect();
+    while let Some(tables) = batches.pop() {
         let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
-        let sql = format!("ALTER PUBLICATION {publication} {verb}{}", names.join(", "));
-        if let Err(fault) = execute_ddl(session, &sql).await {
-            let oids: Vec<u32> = tables.iter().map(|table| table.oid).collect();
-            let fault = name_holders(session, &oids, fault).await;
-            return Err(fault.context("publishing relations"));
+        let mut sql = format!("ALTER PUBLICATION {publication} {verb}{}", names.join(", "));
+        if tables.len() > 1 {
+            sql.insert_str(0, &session.wait_briefly());
+        }
+        match execute_ddl(session, &sql).await {
+            Ok(()) => {}
+            Err(fault) if is_lock_timeout(&fault) && tables.len() > 1 => {
+                let (first, second) = tables.split_at(tables.len() / 2);
+                batches.extend([second, first]);
+            }
+            Err(fault) => {
+                let oids: Vec<u32> = tables.iter().map(|table| table.oid).collect();
+                let fault = name_holders(session, &oids, fault).await;
+                return Err(fault.context("publishing relations"));
+            }
         }
     }
     Ok(())
+}
+
+/// The first minor releases in which a WAL sender always notices a newly published table.
+const NOTICES_NEW_TABLES_SINCE: [u32; 4] = [140_018, 150_013, 160_009, 170_005];
+
+/// Returns whether a transaction that is open while its table gets published can make the server's
+/// decoding skip that table from then on.
+pub(crate) fn may_miss_new_tables(version: u32) -> bool {
+    let is_before = |fixed: &u32| fixed / 10_000 == version / 10_000 && version < *fixed;
+    NOTICES_NEW_TABLES_SINCE.iter().any(is_before)
+}
+
+/// Makes decoding look up again which tables are published, from this point of the log on. It
+/// creates and drops a publication in one transaction.
+///
+/// # Errors
+/// `Unavailable` if a relation stays locked, or any other server error.
+pub(crate) async fn refresh_decoding(session: &Session, publication: &str) -> Result<(), Fault> {
+    let present = published(session, publication).await?;
+    let Some(table) = present.iter().rfind(|it| it.reachable) else {
+        return Ok(());
+    };
+    let (name, table) = (
+        quote(&format!("{publication}_new")),
+        PublishedTable::of(table).name,
+    );
+    let sql = format!("CREATE PUBLICATION {name} FOR TABLE {table}; DROP PUBLICATION {name}");
+    let refreshed = execute_ddl(session, &sql).await;
+    refreshed.map_err(|fault| fault.context("publishing relations"))
 }
 
 /// Drops a publication if it exists.
 pub(super) async fn remove(session: &Session, publication: &str) -> Result<(), Fault> {
     let name = quote(publication);
     let sql = format!("DROP PUBLICATION IF EXISTS {name}");
-    match execute_ddl(session, &sql).await {
-        // Each relation takes a lock, and the server cannot hold that many at once.
-        Err(fault) if fault.code == ErrorCode::ResourceExhausted => {
+    match execute_ddl(session, &format!("{}{sql}", session.wait_briefly())).await {
+        // Each relation takes a lock. The server cannot hold that many at once, or one is taken.
+        Err(fault) if fault.code == ErrorCode::ResourceExhausted || is_lock_timeout(&fault) => {
             let present = published(session, publication).await?;
             let tables: Vec<PublishedTable> = present.iter().map(PublishedTable::of).collect();
             alter(session, &name, "DROP TABLE ", &tables).await?;

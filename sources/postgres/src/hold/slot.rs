@@ -132,7 +132,7 @@ pub fn verify(
     }
     let Some(slot) = state else {
         return broken(
-            "the replication slot is gone: it was dropped, or the server was restored".to_owned(),
+            "the replication slot is gone: it was dropped, or the server was restored (Patroni drops the slots that its ignore_slots does not match)".to_owned(),
         );
     };
     if let Some(reason) = &slot.invalidated {

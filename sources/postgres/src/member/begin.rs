@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::catalog::{DatabaseCatalog, RelationEntry, split_relation_id, table_name};
 use super::cut::{RelationSize, cut, keep_largest, parts_per_span, with_spans};
-use super::failover::fork_after;
+use super::failover::{fork_after, note_former_primary};
 use super::left_out::{self, Gaps, blocking};
 use super::plan::LogPlan;
 use super::stamps::{self, DatabaseStamps};
@@ -98,7 +98,11 @@ async fn plan(
         }
     };
     if let Some(parent) = parents.values().next() {
-        fork_after(member, backup, parent, &identity).await?;
+        let fork = fork_after(member, backup, parent, &identity).await;
+        if parent.system_id == identity.system_id && parent.timeline < identity.timeline {
+            note_former_primary(backup);
+        }
+        fork?;
     }
     let (mut failures, mut has_others) = (Vec::new(), false);
     member.unplaced.add(backup.hold);

@@ -243,7 +243,8 @@ impl RelationStamp {
 }
 
 /// The commit times for part of the window. The object has entries of [`COMMIT_TIME_BYTES`], sorted
-/// by position: the commit record's LSN (u64 BE) and microseconds since 1970 (u64 BE).
+/// by position: the commit record's LSN (u64 BE) and microseconds since 1970 (u64 BE). The time of
+/// a replicated transaction is zero.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitTimes {
     /// The object's name.

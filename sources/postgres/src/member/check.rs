@@ -34,6 +34,7 @@ pub(super) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault>
             report.role
         ),
         mode,
+        why_no_log: (report.mode == Mode::Snapshot).then(|| report.reasons.join("; ")),
         findings,
         holds: hold_status::all(member, &session).await?,
         sizes: report.databases.iter().map(size).collect(),

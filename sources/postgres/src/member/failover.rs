@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::PostgresMember;
 use super::catalog::DatabaseCatalog;
-use crate::hold;
+use crate::hold::{self, PREFIX};
 use crate::layout::Lsn;
 use crate::replication::{ReplicationSession, SystemIdentity};
 
@@ -51,6 +51,15 @@ pub(super) async fn fork_after(
         flushed: Lsn::ZERO,
     };
     hold::verify(None, &parent.facts.name, parent.end, &then, now).map(|()| None)
+}
+
+/// Reminds the user of the slots on a former primary, which the member's address no longer reaches.
+pub(super) fn note_former_primary(backup: &LoggedBackup) {
+    backup.notes.add(format!(
+        "the server was promoted; if the former primary runs again as a standby, it keeps this chain's slots and their WAL; run there: \
+         SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots s \
+         WHERE starts_with(slot_name, '{PREFIX}') AND to_jsonb(s) ->> 'synced' IS DISTINCT FROM 'true';"
+    ));
 }
 
 /// Finds the fork from `timeline`, which must not precede `end`. Each line of a history file has an

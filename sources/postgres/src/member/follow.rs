@@ -10,13 +10,16 @@ mod feed;
 pub(super) mod gaps;
 mod last_changes;
 mod observer;
+mod rest;
 mod visibility;
 
 use async_trait::async_trait;
 use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow};
 use holdfast_types::{ErrorCode, Fault, RelationId, Timestamp};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use self::rest::rest;
 use super::PostgresMember;
 use super::catalog::split_relation_id;
 use super::settle::clock;
@@ -135,7 +138,8 @@ impl Follower {
         let reading = (self.feed).read(session, self.position..end, &open, sink, read);
         Box::pin(reading).await?;
         self.position = end;
-        let remaining = wait_for_logged(session, open, &read.open_committed).await?;
+        let waiting = Box::pin(wait_for_logged(session, open, &read.open_committed));
+        let remaining = self.feed.keep_alive_during(waiting).await??;
         Ok(ReadEnd {
             now,
             is_behind: end < server_end,
@@ -162,7 +166,8 @@ impl LogFollower for Follower {
         let (mut read, mut reads) = (RoundSummary::default(), 0);
         let read_end = loop {
             let read_end = Box::pin(self.read_log(sink, &mut read)).await?;
-            let has_lost_table = Box::pin(self.observer.describe(&self.session)).await?;
+            let describing = Box::pin(self.observer.describe(&self.session));
+            let has_lost_table = self.feed.keep_alive_during(describing).await??;
             reads += 1;
             if !has_lost_table || read_end.is_behind || reads == MAX_READS {
                 break read_end;
@@ -203,6 +208,10 @@ impl LogFollower for Follower {
         };
         self.gaps = Some(gaps);
         Ok(round)
+    }
+
+    async fn rest(&mut self, duration: Duration) -> Result<(), Fault> {
+        rest(&self.session, &mut self.feed, duration).await
     }
 
     async fn confirm(&mut self, end: u64) -> Result<(), Fault> {

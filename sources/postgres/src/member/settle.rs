@@ -11,10 +11,12 @@ mod late_ddl;
 mod objects;
 mod schema;
 mod small;
+mod unseen;
 mod view;
 mod whole;
 mod window;
 mod without;
+mod yielding_dump;
 
 use futures::{FutureExt, try_join};
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
@@ -150,6 +152,7 @@ async fn settle_database(
         if let Some(why) = settling.given_up.get() {
             return Err(why.clone());
         }
+        settling.check_publication(&fault)?;
         // A dropped object is not in any later snapshot. If the same object is missing again, the
         // catalogs are damaged and retrying cannot help.
         let misses = view::misses_object(&fault).then(|| fault.message.clone());
@@ -219,6 +222,9 @@ impl SettleContext<'_> {
             .filter(|layout| covered.contains(&layout.oid) && !gaps.has(layout.oid))
             .collect();
         let published = hold::publish(&self.session, &log.names.publication, &layouts).await;
+        if hold::may_miss_new_tables(self.session.info().version) {
+            self.refresh_decoding(log, &layouts).await?;
+        }
         let is_passed = |fault: &Fault| {
             matches!(fault.code, ErrorCode::Unavailable | ErrorCode::NotFound)
                 || is_permanent_read_error(fault)
@@ -231,6 +237,29 @@ impl SettleContext<'_> {
                 ));
                 Ok(())
             }
+            other => other,
+        }
+    }
+
+    /// Makes an old minor release notice the newly published relations. The transactions that were
+    /// open meanwhile must have ended, or they would confuse it again.
+    async fn refresh_decoding(&self, log: &LogPlan, layouts: &[Layout]) -> Result<(), Fault> {
+        if layouts
+            .iter()
+            .all(|it| !it.is_published() || self.window.tracks(it))
+        {
+            return Ok(());
+        }
+        let (notes, steps) = (&self.backup.notes, &self.backup.steps);
+        let reporter = WaitReporter::new(Arc::clone(&self.member.env.clock), notes, steps);
+        let deadline = self.member.limits.hold_deadline;
+        hold::wait_for_writers(&self.session, deadline, &|waiting| reporter.tell(waiting)).await?;
+        match hold::refresh_decoding(&self.session, &log.names.publication).await {
+            // Its table was dropped meanwhile.
+            Err(fault) if fault.code == ErrorCode::NotFound => Err(Fault {
+                code: ErrorCode::Unavailable,
+                ..fault
+            }),
             other => other,
         }
     }
@@ -352,6 +381,7 @@ impl SettleContext<'_> {
         };
         held.keep(env, dsn).await?;
         gaps.tell(&self.backup.notes, &self.plan.name)?;
+        Box::pin(self.report_unseen(&view, &gaps)).await?;
         let whose = (self.plan.name.as_str(), self.session.info().user.as_str());
         report_unknown_sequences(&self.backup.notes, whose, &view.sequences)?;
         if let Some(changes) = &changes {

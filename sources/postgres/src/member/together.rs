@@ -113,10 +113,14 @@ pub(super) fn groups(
 /// Returns the relations with expressions in their indexes or statistics. The planner inlines their
 /// functions, whose names may not resolve under the session's empty search path. These relations
 /// are therefore read without a query.
+///
+/// So are the chunks of TimescaleDB. In a `UNION ALL` it adds their compressed rows, despite `ONLY`.
 pub(super) async fn with_expressions(session: &Session) -> Result<BTreeSet<Oid>, Fault> {
     const EXPRESSIONS: &str =
         "SELECT indrelid FROM pg_catalog.pg_index WHERE indexprs IS NOT NULL OR indpred IS NOT NULL
-        UNION SELECT stxrelid FROM pg_catalog.pg_statistic_ext WHERE stxexprs IS NOT NULL";
+        UNION SELECT stxrelid FROM pg_catalog.pg_statistic_ext WHERE stxexprs IS NOT NULL
+         UNION SELECT inhrelid FROM pg_catalog.pg_inherits
+             WHERE EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname = 'timescaledb')";
     let rows = session.query(EXPRESSIONS, &[]).await?;
     Ok(rows.iter().map(|row| Oid(row.get(0))).collect())
 }

@@ -66,7 +66,12 @@ pub(super) async fn look(session: &Session, databases: usize) -> Result<Vec<Find
     room(&row, provider, databases, &mut findings);
     limits(&row, &mut findings);
     findings.extend(transactions(session).await?);
-    findings.extend(idle_slots(session).await?);
+    match idle_slots(session).await {
+        // Aurora refuses the WAL functions unless its `wal_level` is logical.
+        Err(fault) if !fault.is_retryable() => {}
+        found => findings.extend(found?),
+    }
+    findings.extend(slot_hazards(session).await?);
     Ok(findings)
 }
 
@@ -253,6 +258,40 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
         )
         .mend(format!("SELECT pg_terminate_backend({pid});"))
     }));
+    Ok(findings)
+}
+
+/// Reports what drops Holdfast's slots, or stumbles over them.
+async fn slot_hazards(session: &Session) -> Result<Vec<Finding>, Fault> {
+    const HAZARDS: &str = "SELECT
+        EXISTS (SELECT FROM pg_catalog.pg_stat_get_activity(NULL) a WHERE a.application_name LIKE 'Patroni%'),
+        ARRAY(SELECT s.slot_name::text FROM pg_catalog.pg_replication_slots s
+              WHERE pg_catalog.starts_with(s.slot_name::text, $1) AND NOT s.temporary
+                AND pg_catalog.to_jsonb(s) ->> 'synced' IS DISTINCT FROM 'true' ORDER BY 1)";
+    /// The first version whose logical slots `pg_upgrade` tries to carry over.
+    const UPGRADES_SLOTS: u32 = 17;
+    let row = session.query_one(HAZARDS, &[&PREFIX]).await?;
+    let (has_patroni, slots): (bool, Vec<String>) = (row.get(0), row.get(1));
+    let mut findings = Vec::new();
+    if has_patroni {
+        let what = "it drops the replication slots that it does not know, which ends a chain";
+        let mend =
+            "patronictl edit-config: add `ignore_slots: [{type: logical, plugin: pgoutput}]`";
+        findings.push(Finding::new(Severity::Note, "Patroni", what).mend(mend));
+    }
+    if session.info().in_recovery {
+        findings.extend(slots.iter().map(|slot| {
+            let what = "it was left on this former primary, and retains WAL until it is dropped";
+            Finding::new(Severity::Warning, format!("replication slot {slot}"), what).mend(format!(
+                "SELECT pg_drop_replication_slot({});",
+                literal(slot)
+            ))
+        }));
+    } else if !slots.is_empty() && session.info().major() >= UPGRADES_SLOTS {
+        let what = "it stops at Holdfast's replication slots";
+        let mend = "before an upgrade, end the chains with `holdfast hold drop`; afterwards, take a full backup";
+        findings.push(Finding::new(Severity::Note, "pg_upgrade", what).mend(mend));
+    }
     Ok(findings)
 }
 

@@ -10,9 +10,6 @@ use crate::identifier::{literal, quote};
 use crate::layout::Lsn;
 use crate::session::{ServerInfo, data_settings};
 
-/// How long the server keeps the slot for a client that sends nothing.
-const SENDER_TIMEOUT: &str = "2min";
-
 /// The bytes before the message in `XLogData`: two positions and a time.
 const DATA_HEADER: usize = 24;
 
@@ -26,6 +23,8 @@ pub enum StreamEvent {
     Message(Bytes),
     /// The server has sent every transaction that committed before this position.
     Progress(Lsn),
+    /// Like `Progress`, and the server ends the stream unless it soon hears from the client.
+    Ping(Lsn),
 }
 
 /// A slot that is being streamed. No other session can read or advance the slot meanwhile.
@@ -52,7 +51,7 @@ impl LogStream {
         start: Lsn,
     ) -> Result<Self, Fault> {
         let sql = format!(
-            "{} SET wal_sender_timeout = '{SENDER_TIMEOUT}'; SELECT pg_catalog.pg_backend_pid()",
+            "{} SELECT pg_catalog.pg_backend_pid()",
             data_settings(server)
         );
         let row = session.command(COMMAND_DEADLINE, &sql).await?;
@@ -91,6 +90,8 @@ impl LogStream {
             Ok(b'w') if data.len() > DATA_HEADER => {
                 Ok(StreamEvent::Message(data.slice(DATA_HEADER..)))
             }
+            // A position, a time, and whether to reply.
+            Ok(b'k') if data.get(16) == Some(&1) => Ok(StreamEvent::Ping(Lsn(data.get_u64()))),
             Ok(b'k') if data.len() >= 8 => Ok(StreamEvent::Progress(Lsn(data.get_u64()))),
             _ => Err(Fault::new(
                 ErrorCode::Internal,
@@ -105,6 +106,14 @@ impl LogStream {
     /// `Unavailable` if the connection is lost.
     pub async fn ping(&mut self) -> Result<(), Fault> {
         self.send_status(true).await
+    }
+
+    /// Shows the server that the client is alive.
+    ///
+    /// # Errors
+    /// `Unavailable` if the connection is lost.
+    pub async fn keep_alive(&mut self) -> Result<(), Fault> {
+        self.send_status(false).await
     }
 
     /// Lets the server discard its log before `upto`.

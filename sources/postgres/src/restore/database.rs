@@ -8,6 +8,7 @@ use super::plan::usable_tablespaces;
 use super::progress::RestoreProgress;
 use super::refused::StepFallback;
 use super::target::Target;
+use super::timescale::split_after_extension;
 use super::work_database::WorkDatabase;
 use crate::event_triggers;
 use crate::globals::DatabaseFacts;
@@ -192,7 +193,7 @@ impl DatabaseRestore {
         fallback: StepFallback,
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
-        let session = self.work_db.open().await?;
+        let mut session = self.work_db.open().await?;
         if !self.facts.has_public {
             let step = crate::schema::Step {
                 mark: "entry/no public".to_owned(),
@@ -223,8 +224,17 @@ impl DatabaseRestore {
             };
             self.work_db.marks.run_once(&session, &step).await?;
         }
+        let (first, rest) = split_after_extension(&plan.before);
+        if !first.is_empty() {
+            (self
+                .work_db
+                .in_order(&session, "definitions", first, fallback, progress))
+            .await?;
+            self.work_db.enter_timescale_mode(&session).await?;
+            session = self.work_db.open().await?;
+        }
         self.work_db
-            .in_order(&session, "definitions", &plan.before, fallback, progress)
+            .in_order(&session, "definitions", rest, fallback, progress)
             .await?;
         self.work_db
             .remove_risky_checks(&session, &plan.running_paths)
@@ -319,6 +329,10 @@ impl DatabaseRestore {
                 progress,
             )
             .await?;
+        let has_timescale = !split_after_extension(&plan.before).0.is_empty();
+        if has_timescale {
+            self.work_db.leave_timescale_mode(&session).await?;
+        }
         self.work_db.fill(plan, views, progress).await?;
         let analyzed = self
             .work_db
@@ -332,7 +346,9 @@ impl DatabaseRestore {
                 .await?;
             self.work_db.marks.flush(&session, "analyze").await?;
         }
-        self.work_db.pass_on(session);
+        if !has_timescale {
+            self.work_db.pass_on(session);
+        }
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use super::refused::StepFallback;
 use super::together::{SMALL_BYTES, in_groups, shared_lookup};
 use super::work_database::{WorkDatabase, table_facts};
 use crate::schema::{IndexStep, Step};
-use crate::session::Session;
+use crate::session::{Session, sql_state};
 use crate::text_row::{ask, run};
 use futures::future::join;
 use holdfast_types::Fault;
@@ -43,7 +43,12 @@ impl IndexLimits {
     fn settings(self) -> String {
         let sessions = u64::try_from(self.sessions.max(1)).unwrap_or(1);
         let memory = (self.memory / sessions).max(MIN_INDEX_MEMORY_MIB);
-        format!("SET maintenance_work_mem = '{memory}MB'")
+        // Never lower the server's own setting.
+        format!(
+            "SELECT pg_catalog.set_config('maintenance_work_mem', '{memory}MB', false) \
+             WHERE pg_catalog.pg_size_bytes(pg_catalog.current_setting('maintenance_work_mem')) < {}",
+            memory << 20
+        )
     }
 }
 
@@ -166,7 +171,7 @@ pub(super) async fn run_in_parallel(
                 if !are_done {
                     progress.started(&step.name);
                     running.lock().insert(pid, (step.name.clone(), *bytes));
-                    let outcome = work_db.make(&session, step, refusal, progress).await;
+                    let outcome = make_in_memory(work_db, &session, step, refusal, progress).await;
                     running.lock().remove(&pid);
                     outcome?;
                 }
@@ -185,6 +190,33 @@ pub(super) async fn run_in_parallel(
     let (outcome, ()) = join(all, running.watch(watcher, progress, over)).await;
     outcome?;
     work_db.marks.flush(watcher, phase).await
+}
+
+/// Runs a step. If the server lacks the memory, tries again with its own setting, and then without
+/// the parallel workers that need shared memory.
+async fn make_in_memory(
+    work_db: &WorkDatabase,
+    session: &Session,
+    step: &Step,
+    refusal: StepFallback,
+    progress: &dyn RestoreProgress,
+) -> Result<(), Fault> {
+    let mut remedies = [
+        "RESET maintenance_work_mem",
+        "SET max_parallel_maintenance_workers = 0",
+    ]
+    .into_iter();
+    loop {
+        let Err(fault) = work_db.make(session, step, refusal, progress).await else {
+            return Ok(());
+        };
+        // The server reports a lack of shared memory as a full disk.
+        let lacks_memory = matches!(sql_state(&fault), Some("53100" | "53200"));
+        match remedies.next().filter(|_| lacks_memory) {
+            Some(remedy) => run(session, "cannot set up a session", remedy).await?,
+            None => return Err(fault),
+        }
+    }
 }
 
 /// The running steps: for each session's pid, the step's name and its table's size.

@@ -168,6 +168,11 @@ impl DatabaseRestore {
             progress.problem(&self.explain_name(name), Some(&mend))?;
         }
         self.rename(&session, name).await?;
+        if let Err(fault) = self.start_timescale_jobs(name).await {
+            progress.warning(&format!(
+                "{fault}: its jobs start with the server's next start"
+            ));
+        }
         self.drop_replaced(&session, progress).await
     }
 

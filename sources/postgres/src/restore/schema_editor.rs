@@ -114,7 +114,12 @@ impl TableRestore {
             as_bytes: facts.locale.encoding == "SQL_ASCII",
             ..DumpOptions::default()
         };
-        let bytes = dump(tool, &target.dsn().with_database(&scratch), &options).await?;
+        let dsn = target
+            .dsn()
+            .with_database(&scratch)
+            .with_fresh_password(target.env())
+            .await?;
+        let bytes = dump(tool, &dsn, &options).await?;
         self.drop_scratch(&maintenance).await?;
         Ok((bytes, expressions))
     }

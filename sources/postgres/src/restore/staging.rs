@@ -14,7 +14,7 @@ use super::target::Target;
 use super::work_database::WorkDatabase;
 use crate::expressions::Expression;
 use crate::globals::DatabaseFacts;
-use crate::identifier::{literal, qualified, quote};
+use crate::identifier::{literal, quote};
 use crate::layout::{Layout, Oid};
 use crate::lock_capacity::explain;
 use crate::member::catalog::{from_json, to_json};
@@ -23,7 +23,7 @@ use crate::sequences::{self, SequenceValue};
 use crate::session::{Purpose, Session};
 use crate::text_row::{ask, run};
 use holdfast_types::{ErrorCode, Fault, RestoreOptions};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The mark that stores the archive of the renamed tables, in hex. A resumed restore must see the
@@ -90,7 +90,7 @@ impl TableRestore {
         tables.sort_by_key(|table| table.oid);
         // Dependencies keep their original schema, so both old and new schemas need a staging
         // schema.
-        let schemas: std::collections::BTreeSet<String> = tables
+        let schemas: BTreeSet<String> = tables
             .iter()
             .flat_map(|table| [table.schema.clone(), table.to_schema.clone()])
             .collect();
@@ -257,66 +257,67 @@ impl TableRestore {
         })
     }
 
-    /// Sets the sequences of the tables' columns, and those restored along with the tables.
+    /// Sets the sequences of the tables' columns, and those restored along with the tables. Describes
+    /// those that the server refused to set.
     ///
     /// # Errors
-    /// Any server error.
-    pub async fn sequences(&self, values: &[SequenceValue]) -> Result<(), Fault> {
+    /// A transient server error.
+    pub async fn sequences(&self, values: &[SequenceValue]) -> Result<Vec<String>, Fault> {
         let session = self.work_db.open().await?;
         commit_asynchronously(&session).await?;
         let tables = self.tables.iter();
         let tables: BTreeMap<(&str, &str), &StagedTable> = tables
             .map(|staged| ((staged.schema.as_str(), staged.name.as_str()), staged))
             .collect();
-        for value in values {
-            let Some((schema, table, column)) = &value.owned_by else {
-                self.free_sequence(&session, value).await?;
-                continue;
-            };
-            let staged = tables.get(&(schema.as_str(), table.as_str()));
-            let Some((staged, stage)) =
-                staged.and_then(|staged| Some((staged, self.stages.get(&staged.to_schema)?)))
-            else {
-                self.free_sequence(&session, value).await?;
-                continue;
-            };
-            let table = qualified(stage, &staged.to_name);
-            let own = format!(
-                "pg_catalog.pg_get_serial_sequence({}, {})",
-                literal(&table),
-                literal(column)
-            );
-            let sql = match value.is_unknown {
-                false => format!(
-                    "SELECT pg_catalog.setval(s::pg_catalog.regclass, {}, {}) FROM {own} AS s WHERE s IS NOT NULL",
-                    value.last_value, value.is_called
-                ),
-                true => format!(
-                    "SELECT pg_catalog.setval(s::pg_catalog.regclass, m.v, true) FROM {own} AS s, {} AS m \
-                     WHERE s IS NOT NULL AND m.v IS NOT NULL",
-                    sequences::furthest(value, column, &table)
-                ),
-            };
-            run(&session, "cannot set sequences", &sql).await?;
+        // The staged sequences, by their owning column or else by their own name.
+        let (mut owned, mut free) = (BTreeMap::new(), BTreeSet::new());
+        for row in ask(&session, "cannot list sequences", &self.staged_sequences()).await? {
+            match row.maybe(2) {
+                Some(table) => {
+                    drop(owned.insert((row.text(0), table.to_owned(), row.text(3)), row.text(1)))
+                }
+                None => drop(free.insert((row.text(0), row.text(1)))),
+            }
         }
-        self.work_db.marks.flush(&session, "sequences").await
+        let place = |value: &SequenceValue| {
+            let owner = value.owned_by.as_ref().and_then(|(schema, table, column)| {
+                let staged = tables.get(&(schema.as_str(), table.as_str()))?;
+                let stage = self.stages.get(&staged.to_schema)?;
+                Some((stage.clone(), staged.to_name.clone(), column.clone()))
+            });
+            let (schema, name) = match &owner {
+                Some(owner) => (owner.0.clone(), owned.get(owner)?.clone()),
+                None => free
+                    .get(&(self.stages.get(&value.schema)?.clone(), value.name.clone()))?
+                    .clone(),
+            };
+            Some(SequenceValue {
+                schema,
+                name,
+                owned_by: owner,
+                ..value.clone()
+            })
+        };
+        let staged: Vec<SequenceValue> = values.iter().filter_map(place).collect();
+        let refused = sequences::restore(&session, &staged).await?;
+        self.work_db.marks.flush(&session, "sequences").await?;
+        Ok(refused)
     }
 
-    /// Sets a sequence that none of the tables owns, if it was restored with them.
-    async fn free_sequence(&self, session: &Session, value: &SequenceValue) -> Result<(), Fault> {
-        let Some(stage) = self.stages.get(&value.schema).filter(|_| !value.is_unknown) else {
-            return Ok(());
-        };
-        let sql = format!(
-            "SELECT pg_catalog.setval(c.oid::pg_catalog.regclass, {}, {}) FROM pg_catalog.pg_class AS c \
-             WHERE c.oid = pg_catalog.to_regclass({}) AND c.relkind = 'S' AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS d \
-               WHERE d.deptype IN ('a', 'i') AND d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid \
-               AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass)",
-            value.last_value,
-            value.is_called,
-            literal(&qualified(stage, &value.name))
-        );
-        run(session, "cannot set sequences", &sql).await
+    /// Returns a query for the sequences in the hidden schemas: schema, name, and the owning table
+    /// and column if there are any.
+    fn staged_sequences(&self) -> String {
+        let stages: Vec<String> = self.stages.values().map(|stage| literal(stage)).collect();
+        format!(
+            "SELECT n.nspname, c.relname, t.relname, a.attname FROM pg_catalog.pg_class AS c \
+             JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
+             LEFT JOIN pg_catalog.pg_depend AS d ON d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid \
+                 AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.deptype IN ('a', 'i') \
+             LEFT JOIN pg_catalog.pg_class AS t ON t.oid = d.refobjid \
+             LEFT JOIN pg_catalog.pg_attribute AS a ON a.attrelid = t.oid AND a.attnum = d.refobjsubid \
+             WHERE c.relkind = 'S' AND n.nspname = ANY (ARRAY[{}]::pg_catalog.name[])",
+            stages.join(", ")
+        )
     }
 
     /// Builds indexes, constraints, foreign keys, triggers, policies, comments and privileges.

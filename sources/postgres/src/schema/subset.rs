@@ -40,6 +40,7 @@ impl Archive {
                     && let Some(entry) = by_id.get(&id)
                 {
                     open.extend(entry.needs.iter().copied());
+                    open.extend(self.operator_class_extensions(entry));
                 }
             }
             for entry in &self.entries {
@@ -61,6 +62,33 @@ impl Archive {
             dump_version: self.dump_version.clone(),
             entries: entries.cloned().collect(),
         })
+    }
+
+    /// Returns the extensions whose operator classes an exclusion constraint may use. pg_dump
+    /// records these dependencies only for plain indexes.
+    fn operator_class_extensions(&self, entry: &Entry) -> Vec<EntryId> {
+        const SIGNS: [(&str, &str); 5] = [
+            ("btree_gist", " WITH ="),
+            ("btree_gist", " WITH <>"),
+            ("btree_gist", " WITHOUT OVERLAPS"),
+            ("pg_trgm", "gist_trgm_ops"),
+            ("intarray", "gist__int"),
+        ];
+        let has = |words: &str| entry.definition.contains(words);
+        let uses_gist = has("EXCLUDE USING \"gist\"") || has(" WITHOUT OVERLAPS");
+        if entry.kind() != Kind::Constraint || !uses_gist {
+            return Vec::new();
+        }
+        let extensions = self
+            .entries
+            .iter()
+            .filter(|it| it.kind() == Kind::Extension);
+        let used = extensions.filter(|it| {
+            SIGNS
+                .iter()
+                .any(|(name, sign)| it.name == *name && has(sign))
+        });
+        used.map(|it| it.id).collect()
     }
 
     /// Rejects a table whose parent is not chosen. Its rows would be visible through the parent

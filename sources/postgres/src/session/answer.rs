@@ -2,6 +2,8 @@
 
 use holdfast_types::{ErrorCode, Fault};
 
+use std::time::Duration;
+
 use super::Session;
 
 /// The oldest supported version. It introduced TID range scans and `binary` in `pgoutput`.
@@ -31,6 +33,8 @@ pub struct ServerInfo {
     pub superuser: bool,
     /// `block_size`, the page size in bytes.
     pub page_bytes: u64,
+    /// `deadlock_timeout`: how long a session waits for a lock before it looks for a deadlock.
+    pub deadlock_timeout: Duration,
 }
 
 impl ServerInfo {
@@ -51,7 +55,8 @@ pub(super) async fn ask(session: &Session) -> Result<ServerInfo, Fault> {
                     pg_catalog.current_setting('client_encoding'),
                     pg_catalog.current_database()::pg_catalog.text, current_user::pg_catalog.text, pg_catalog.pg_backend_pid(),
                     pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('is_superuser')::pg_catalog.bool,
-                    pg_catalog.current_setting('block_size')::pg_catalog.int8",
+                    pg_catalog.current_setting('block_size')::pg_catalog.int8,
+                    pg_catalog.date_part('epoch', pg_catalog.current_setting('deadlock_timeout')::pg_catalog.interval)",
             &[],
         )
         .await?;
@@ -65,6 +70,7 @@ pub(super) async fn ask(session: &Session) -> Result<ServerInfo, Fault> {
         in_recovery: row.get(6),
         superuser: row.get(7),
         page_bytes: u64::try_from(row.get::<_, i64>(8)).unwrap_or(0),
+        deadlock_timeout: Duration::try_from_secs_f64(row.get(9)).unwrap_or_default(),
     };
     if info.major() < OLDEST {
         return Err(Fault::new(

@@ -52,11 +52,28 @@ pub(crate) fn server_fault(state: &SqlState, message: &str) -> Fault {
         true => without_quoted(message),
         false => Cow::Borrowed(message),
     };
-    let fault = Fault::new(code(state), format!("{message} ({})", state.code()));
-    match hint(state) {
+    let (code, hint) = find_lasting(state, &message).unwrap_or((code(state), hint(state)));
+    let fault = Fault::new(code, format!("{message} ({})", state.code()));
+    match hint {
         Some(hint) => fault.hint(hint),
         None => fault,
     }
+}
+
+/// Recognises the errors that no wait can cure, although others with their SQLSTATE pass.
+fn find_lasting(state: &SqlState, message: &str) -> Option<(ErrorCode, Option<&'static str>)> {
+    let (code, hint) = match state.code() {
+        "53400" if message.contains("temp_file_limit") => (
+            ErrorCode::FailedPrecondition,
+            "raise temp_file_limit for the role",
+        ),
+        "58P01" if message.starts_with("requested WAL segment") => (
+            ErrorCode::HistoryGone,
+            "take a full backup: it starts a new chain",
+        ),
+        _ => return None,
+    };
+    Some((code, Some(hint)))
 }
 
 /// Returns the SQLSTATE of a server error, or `None` for our own errors and connection errors.
@@ -304,6 +321,27 @@ mod tests {
         }
         for state in ["28P01", "42501", "XX001", "22P02"] {
             assert!(!code(&SqlState::from_code(state)).is_retryable(), "{state}");
+        }
+    }
+
+    #[test]
+    fn only_an_outage_is_waited_for() {
+        for (state, message, is_outage) in [
+            ("53400", "all replication slots are in use", true),
+            (
+                "53400",
+                "temporary file size exceeds temp_file_limit (1kB)",
+                false,
+            ),
+            ("58030", "could not read block 0: Input/output error", true),
+            (
+                "58P01",
+                "requested WAL segment 0000000100000000 has already been removed",
+                false,
+            ),
+        ] {
+            let fault = server_fault(&SqlState::from_code(state), message);
+            assert_eq!(fault.is_retryable(), is_outage, "{message}");
         }
     }
 }

@@ -11,7 +11,7 @@ use holdfast_source::{
 };
 use holdfast_types::{
     BackupSpec, ByteCount, DatabaseName, ErrorCode, Fault, HoldUse, JobId, JobOptions, KeyRange,
-    LayerPath, MemberName, ObjectRef, Position, RelationId, RestoreSpec,
+    LayerPath, MemberName, ObjectRef, Position, RelationId, RestoreSpec, Timestamp,
 };
 use std::sync::Arc;
 
@@ -164,6 +164,11 @@ impl LayerReader for JobLayerReader {
         let missing = own.flat_map(|member| newest.missing_on(member));
         let databases = missing.filter(|(name, _)| name.is_database());
         databases.map(|(name, why)| (name.database, why)).collect()
+    }
+
+    fn named_end(&self, layer: usize) -> Option<Timestamp> {
+        let layer = self.layers.layers.get(layer)?;
+        Some(layer.manifest.end.wall)
     }
 
     fn log(&self) -> Option<Arc<dyn LogReader>> {

@@ -69,6 +69,9 @@ pub(in crate::member) struct Details {
     /// The sequences whose values differ from [`Description::sequences`]. `None` means that the
     /// value could not be read, or that the sequence may have been set back during the segment.
     pub(in crate::member) sequences: BTreeMap<Oid, Option<SequenceState>>,
+    /// Whether the follower was catching up. The segment's commits may then be later than its time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::member) is_behind: bool,
     /// The tables that were dropped during the segment, if the follower has seen them change.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(in crate::member) dropped: BTreeMap<Oid, DroppedTable>,

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::last_changes::LastChanges;
 use crate::changes::{
-    MessageFilter, SlotMessages, WindowRequest, begun_by, frame, wait_until_free,
+    MessageFilter, SlotMessages, WindowRequest, begun_by, erase_time, frame, wait_until_free,
 };
 use crate::exact::log_end;
 use crate::hold::{self, HoldNames};
@@ -32,6 +32,8 @@ const BATCH_BYTES: usize = 256 << 10;
 /// The silence after which the server is asked for its progress.
 const PING_AFTER: Duration = Duration::from_millis(100);
 
+/// The interval at which an idle stream tells the server that it is alive.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(400);
 /// The silence after which the connection counts as lost. The server does not reply while it
 /// decodes a transaction without published changes, which can take long.
 const SILENCE_LIMIT: Duration = Duration::from_secs(900);
@@ -50,9 +52,9 @@ WHERE slot_name::pg_catalog.text = $1 AND NOT failover";
 const FREE_SENDERS: &str = "SELECT pg_catalog.current_setting('max_wal_senders')::int8 - count(*)
 FROM pg_catalog.pg_stat_replication";
 
-/// Ends the WAL sender of a former follower that has not noticed the end of its lease. It spares a
-/// backup that reads the slot, because backups use SQL.
-const END_FORMER_FOLLOWER: &str = "SELECT pg_catalog.pg_terminate_backend(r.pid)
+/// Ends the WAL sender of a follower. It spares a backup that reads the slot, because backups use
+/// SQL.
+const END_FOLLOWER: &str = "SELECT pg_catalog.pg_terminate_backend(r.pid)
 FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
 WHERE s.slot_name::pg_catalog.text = $1";
 
@@ -99,6 +101,9 @@ struct WindowWriter<'a> {
     sink: &'a mut dyn LogSink,
     batch: BytesMut,
     is_in_transaction: bool,
+    /// The time of a transaction of the window that has just begun, and its place in the batch. The
+    /// next message shows whether that time is the server's own.
+    begun: Option<(Timestamp, usize)>,
     summary: &'a mut RoundSummary,
     last_changes: &'a mut LastChanges,
 }
@@ -134,7 +139,8 @@ impl Feed {
             }
             return Err(give_up(control, slot, start, now.flushed).await);
         }
-        control.query(END_FORMER_FOLLOWER, &[&slot]).await?;
+        // A former follower may not have noticed the end of its lease.
+        control.query(END_FOLLOWER, &[&slot]).await?;
         enable_failover(&mut sender, control, slot).await?;
         let free: i64 = control.query_one(FREE_SENDERS, &[]).await?.get(0);
         let transport = if free < SPARE_SENDERS || matches_all(control).await? {
@@ -181,6 +187,7 @@ impl Feed {
             sink,
             batch: BytesMut::new(),
             is_in_transaction: false,
+            begun: None,
             summary,
             last_changes: &mut self.last_changes,
         };
@@ -199,6 +206,29 @@ impl Feed {
             Transport::Sql(session) => writer.take_sql(session, control, &self.names).await?,
         }
         writer.finish().await
+    }
+
+    /// Runs `work`, and meanwhile keeps the WAL sender from timing out. The follower leaves the
+    /// server's `wal_sender_timeout` alone, because it also bounds the server's shutdown.
+    pub(super) async fn keep_alive_during<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Fault> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            if let Ok(done) = tokio::time::timeout(KEEP_ALIVE_INTERVAL, &mut work).await {
+                return Ok(done);
+            }
+            if let Transport::Stream { stream, .. } = &mut self.transport {
+                stream.keep_alive().await?;
+            }
+        }
+    }
+
+    /// Ends the stream, and waits until the slot is free. The feed is unusable afterwards.
+    pub(super) async fn release_slot(&mut self, control: &Session) -> Result<(), Fault> {
+        control.query(END_FOLLOWER, &[&self.names.slot]).await?;
+        wait_until_free(control, &self.names.slot).await
     }
 
     /// Advances the slot.
@@ -285,7 +315,10 @@ impl WindowWriter<'_> {
             };
             silence = Duration::ZERO;
             match event {
-                StreamEvent::Progress(sent) => {
+                StreamEvent::Progress(sent) | StreamEvent::Ping(sent) => {
+                    if matches!(event, StreamEvent::Ping(_)) {
+                        stream.keep_alive().await?;
+                    }
                     if sent >= self.window.end && !self.is_in_transaction {
                         return Ok(None);
                     }
@@ -294,7 +327,7 @@ impl WindowWriter<'_> {
                     if !self.add(&message)? {
                         return Ok(Some(message));
                     }
-                    if self.batch.len() >= BATCH_BYTES {
+                    if self.is_batch_full() {
                         self.flush().await?;
                         // The server's own requests wait behind the changes.
                         stream.ping().await?;
@@ -326,7 +359,7 @@ impl WindowWriter<'_> {
         let mut is_inside = true;
         while let Some(message) = messages.next().await? {
             is_inside = is_inside && self.add(&message)?;
-            if self.batch.len() >= BATCH_BYTES {
+            if self.is_batch_full() {
                 self.flush().await?;
             }
         }
@@ -335,6 +368,12 @@ impl WindowWriter<'_> {
 
     /// Adds a message. Returns `false` instead if it begins a transaction after the window.
     fn add(&mut self, message: &Bytes) -> Result<bool, Fault> {
+        if let Some((time, place)) = self.begun.take() {
+            match message.first() {
+                Some(b'O') => erase_time(self.batch.get_mut(place..).unwrap_or_default()),
+                _ => self.summary.latest = self.summary.latest.max(time),
+            }
+        }
         if let Some(begun) = begun_by(message)? {
             if begun.commit >= self.window.end {
                 return Ok(false);
@@ -345,7 +384,7 @@ impl WindowWriter<'_> {
             }
             if begun.commit >= self.window.start {
                 self.summary.transactions += 1;
-                self.summary.latest = self.summary.latest.max(begun.time);
+                self.begun = begun.time.map(|time| (time, self.batch.len()));
             }
         }
         self.last_changes.note(message, self.summary.latest);
@@ -356,6 +395,10 @@ impl WindowWriter<'_> {
             frame(&passed, &mut self.batch);
         }
         Ok(true)
+    }
+
+    fn is_batch_full(&self) -> bool {
+        self.batch.len() >= BATCH_BYTES && self.begun.is_none()
     }
 
     async fn flush(&mut self) -> Result<(), Fault> {

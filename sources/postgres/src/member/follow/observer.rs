@@ -171,6 +171,7 @@ impl Observer {
         self.details = Details {
             snapshot: std::mem::take(&mut self.details.snapshot),
             visible_before: end.visible_before,
+            is_behind: end.is_behind,
             sequences,
             dropped: dropped.collect(),
         };

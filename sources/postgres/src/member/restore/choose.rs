@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::{LayerCatalog, TargetDatabase};
 use crate::identifier::cut;
-use crate::layout::{DefinitionReason, Handling, Layout, Oid};
+use crate::layout::{DefinitionReason, Handling, Layout, Oid, WholeReason};
 use crate::member::catalog::{Partitions, RelationEntry};
 use crate::restore::StagedTable;
 
@@ -126,6 +126,16 @@ fn choose_tables<'a>(
                 || exclude.has_table(&requested.database, schema, name)
         };
         found.retain(|entry| !is_excluded(entry));
+        if !requested.is_pattern() && found.iter().any(|entry| is_of_extension(entry)) {
+            let name = requested.to_string();
+            let message = format!(
+                "table {} belongs to an extension, and cannot be restored by itself",
+                name.escape_debug()
+            );
+            return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(
+                "restore the whole database under another name, and copy the rows from there",
+            ));
+        }
         for entry in &found {
             // A pattern may match a table that is also named explicitly.
             if taken.insert((oid, entry.layout.oid)) {
@@ -208,9 +218,13 @@ fn name_of(database: &DatabaseName, entry: &RelationEntry) -> TableName {
     }
 }
 
+fn is_of_extension(entry: &RelationEntry) -> bool {
+    entry.layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration)
+}
+
 /// Whether a relation is restored as a table when it is not named explicitly.
 fn is_table(entry: &RelationEntry) -> bool {
-    entry.layout.handling.has_rows()
+    entry.layout.handling.has_rows() && !is_of_extension(entry)
         || entry.layout.handling == Handling::Definition(DefinitionReason::Partitioned)
 }
 

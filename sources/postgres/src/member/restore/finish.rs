@@ -14,6 +14,7 @@ use super::plan::is_bare;
 use super::postponed::{self, postponed};
 use super::related_objects::RelatedObjects;
 use super::selection::{SelectedDatabase, TargetDatabase};
+use super::sequence_values::sequence_values;
 use super::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums};
 use crate::fingerprint::fingerprint;
 use crate::identifier::qualified;
@@ -21,7 +22,7 @@ use crate::layout::Oid;
 use crate::member::catalog::from_json;
 use crate::restore::{DatabaseRestore, RestoreProgress, TableRestore, TargetFacts, exists};
 use crate::schema::Kind;
-use crate::sequences::{self, SequenceMode, SequenceValue};
+use crate::sequences::{self, SequenceValue};
 use crate::session::{Purpose, Session};
 use crate::text_row::run;
 
@@ -175,13 +176,9 @@ impl Restorer {
             if !absent(new.marks(), &session).await?.is_empty() {
                 values = present(&session, values).await?;
             }
-            // For a restore point inside a layer, the values from the layer's end are never too
-            // low, unless a later truncation restarted them.
-            let to = match database.upto {
-                None => SequenceMode::Captured,
-                Some(_) => SequenceMode::AtLeastColumn,
-            };
-            sequences::restore(&session, &values, to).await?;
+            for refused in sequences::restore(&session, &values).await? {
+                reporter.problem(&refused, None)?;
+            }
         }
         new.after(&steps, INDEX_LIMITS, &reporter).await?;
         // A restore test refreshes no view, because its query may act on other servers.
@@ -223,12 +220,13 @@ impl Restorer {
                 .boxed()
                 .await?;
         }
-        if !restore.options.schema_only {
-            tables
-                .sequences(&sequence_values(database, layer_reader).await?)
-                .await?;
-        }
         let reporter = RestoreReporter::of(restore, &database.name);
+        if !restore.options.schema_only {
+            let values = sequence_values(database, layer_reader).await?;
+            for refused in tables.sequences(&values).await? {
+                reporter.problem(&refused, None)?;
+            }
+        }
         tables.finish(INDEX_LIMITS, &reporter).await?;
         check_no_crash(session).await?;
         Ok(sum)
@@ -387,19 +385,4 @@ async fn present(
         }
     }
     Ok(present)
-}
-
-async fn sequence_values(
-    database: &SelectedDatabase,
-    layer_reader: &dyn LayerReader,
-) -> Result<Vec<SequenceValue>, Fault> {
-    let newest = database.newest()?;
-    let bytes = layer_reader
-        .blob(newest.layer, &newest.catalog.sequences)
-        .await?;
-    let mut values: Vec<SequenceValue> = from_json(&bytes)?;
-    if let Some(log) = &database.log {
-        log.update(&mut values);
-    }
-    Ok(values)
 }

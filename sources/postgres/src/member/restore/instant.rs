@@ -4,6 +4,7 @@ use holdfast_source::LayerReader;
 use holdfast_types::{Fault, Position, Timestamp};
 
 use super::selection::{LayerCatalog, broken};
+use crate::changes::TimeCut;
 use crate::layout::Lsn;
 use crate::member::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog, end_after};
 
@@ -50,7 +51,13 @@ impl InstantPosition {
         let upto = match as_of {
             Position::Hlc(at) => {
                 let times = &catalog.commit_times;
-                let commit = first_after(newest.layer, times, at.wall, layer_reader).await?;
+                let (commit, cut) = first_after(newest.layer, times, at.wall, layer_reader).await?;
+                if let Some(undated) = cut.undated() {
+                    return Ok(Self::Outside(describe_undated(
+                        *undated.start(),
+                        cut.latest(),
+                    )));
+                }
                 commit.unwrap_or(catalog.end)
             }
             other => end_after(other)?,
@@ -67,6 +74,14 @@ impl InstantPosition {
             None if is_still => Self::End,
             _ => Self::Inside(upto),
         })
+    }
+}
+
+/// Removes the layers that a database does not need for a time. The databases of a layer end one
+/// after another, so an earlier layer may already reach the time.
+pub(super) fn trim_to(time: Timestamp, layers: &mut Vec<LayerCatalog>) {
+    while before(layers).is_ok_and(|before| time <= before.catalog.ended_at) {
+        layers.pop();
     }
 }
 
@@ -94,31 +109,50 @@ pub(super) fn seen_after(as_of: Position, before: &DatabaseCatalog) -> Option<Ti
     matches!(as_of, Position::Hlc(at) if at.wall < seen).then_some(seen)
 }
 
-/// Returns the first commit with a time later than `instant`. Neither it nor any following commit
-/// is restored.
+fn describe_undated(first: Lsn, before: Timestamp) -> String {
+    let time = match before == Timestamp::default() {
+        true => String::new(),
+        false => format!(", at {before},"),
+    };
+    format!(
+        "it applied replicated transactions around that time, and their local times are not recorded; \
+         the state before them{time} is at LSN {first}"
+    )
+}
+
+/// Returns the first commit that is later than `instant`. Neither it nor any following commit is
+/// restored. The cut shows whether the commits before it are certainly earlier.
 async fn first_after(
     layer: usize,
     times: &[CommitTimes],
     instant: Timestamp,
     layer_reader: &dyn LayerReader,
-) -> Result<Option<Lsn>, Fault> {
-    let Some(part) = times.iter().find(|part| part.latest > instant) else {
-        return Ok(None);
-    };
-    let bytes = layer_reader.blob(layer, &part.object).await?;
-    for entry in bytes.chunks_exact(COMMIT_TIME_BYTES) {
-        let mut rest = entry;
-        let (Some(lsn), Some(time)) = (
-            crate::tuple::take::<8>(&mut rest),
-            crate::tuple::take::<8>(&mut rest),
-        ) else {
-            break;
-        };
-        if u64::from_be_bytes(time) > instant.as_micros() {
-            return Ok(Some(Lsn(u64::from_be_bytes(lsn))));
+) -> Result<(Option<Lsn>, TimeCut), Fault> {
+    let earlier = times
+        .iter()
+        .take_while(|part| part.latest <= instant)
+        .enumerate();
+    // Start at the last local commit before the instant, because replicated ones may follow it.
+    let dated = earlier.filter(|(_, part)| part.latest > Timestamp::default());
+    let first = dated.last().map_or(0, |(place, _)| place);
+    let mut cut = TimeCut::new(instant);
+    for part in times.iter().skip(first) {
+        let bytes = layer_reader.blob(layer, &part.object).await?;
+        for entry in bytes.chunks_exact(COMMIT_TIME_BYTES) {
+            let mut rest = entry;
+            let mut number = || crate::tuple::take::<8>(&mut rest).map(u64::from_be_bytes);
+            let (Some(lsn), Some(time)) = (number(), number()) else {
+                break;
+            };
+            if !cut.take(Lsn(lsn), (time > 0).then_some(Timestamp::from_micros(time))) {
+                return Ok((Some(Lsn(lsn)), cut));
+            }
+        }
+        if part.latest > instant {
+            return Err(broken("its commit times are inconsistent"));
         }
     }
-    Err(broken("its commit times are inconsistent"))
+    Ok((None, cut))
 }
 
 #[cfg(test)]
@@ -208,7 +242,7 @@ mod tests {
             let found =
                 first_after(0, &times, Timestamp::from_micros(instant), &layer_reader).await;
             assert_eq!(
-                found.expect("objects"),
+                found.expect("objects").0,
                 expected.map(|it| Lsn(it.0)),
                 "{instant}"
             );

@@ -12,7 +12,7 @@ use super::log_gaps::{GapFinder, SegmentState};
 use super::selection::{LayerCatalog, SelectedDatabase};
 use super::short_lived;
 use super::unknown::UnknownObjects;
-use crate::changes::ChangeStream;
+use crate::changes::{ChangeStream, TimeCut};
 use crate::fold::{DEFAULT_MEMORY, Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
 use crate::layout::{Layout, Lsn, Oid};
 use crate::member::catalog::{Content, DatabaseCatalog, end_after};
@@ -163,7 +163,8 @@ impl LogRestore<'_> {
         if !gaps.is_empty() {
             let covered = self.last_covered(&finder, base, segments.clone()).await?;
             let until = covered.and_then(|it| it.as_of.time());
-            unknown.note_covered(until.unwrap_or(base.ended_at));
+            let end = self.layer_reader.named_end(selected.newest()?.layer);
+            unknown.note_covered(until.or(end).unwrap_or(base.ended_at));
         }
         for (object, why) in gaps {
             unknown.add(name, &object, &why);
@@ -249,6 +250,57 @@ impl LogRestore<'_> {
         Ok(best)
     }
 
+    /// Returns the position before the replicated commits that may be later than `time`, if there
+    /// are any, and tells the user which time the database has then.
+    async fn find_dated_end(
+        &self,
+        base: &DatabaseCatalog,
+        segments: &[SegmentId],
+        cut: &TimeCut,
+        time: Timestamp,
+    ) -> Result<Option<Lsn>, Fault> {
+        let Some(undated) = cut.undated().filter(|_| time != Timestamp::MAX) else {
+            return Ok(None);
+        };
+        // A follower that has caught up dates all commits of its segment.
+        let mut end = *undated.start();
+        let earlier = segments.iter().rev().filter(|id| id.until <= time);
+        for id in earlier.take_while(|id| id.end > undated.start().0) {
+            let state = SegmentState::read(self.log, base.relation_id(Oid(0)), *id).await?;
+            if !state.details.is_behind {
+                end = Lsn(id.end);
+                break;
+            }
+        }
+        if end > *undated.end() {
+            return Ok(None);
+        }
+        let before = segments
+            .iter()
+            .filter(|id| id.end <= end.0)
+            .map(|id| id.until);
+        let reached = before.fold(cut.latest().max(base.ended_at), Ord::max);
+        let what = format!(
+            "database {} is restored as of {reached}: it applied replicated transactions around {time}, and their local times are not recorded",
+            base.facts.name.escape_debug()
+        );
+        // The end of another database's log is no time that the user chose.
+        let point = self.restore.job_options.log_point.iter();
+        match point
+            .flat_map(|it| &it.segments)
+            .any(|(.., id)| id.until == time)
+        {
+            true => self.restore.notes.add(what),
+            false => {
+                let later = segments
+                    .last()
+                    .map(|id| format!("restore AS OF {} to get them", id.until));
+                self.restore.notes.problem(what, later.as_deref())?;
+            }
+        }
+        Ok(Some(end))
+    }
+
     /// Folds the log up to the restore point, and adds it to the database as a layer.
     async fn apply(
         &self,
@@ -277,7 +329,15 @@ impl LogRestore<'_> {
         let mut stream = ChangeStream::of_segments(changes, base.end..upto, until, layouts);
         self.restore.steps.begin("reading the collected log", 0, 0);
         let scratch = self.scratch_dirs.take().await?;
-        let (rows, ranges) = fold(&scratch, &mut stream, upto).await?;
+        let history = fold(&scratch, &mut stream).await?;
+        let upto = match stream.time_cut() {
+            Some(cut) => self
+                .find_dated_end(base, &segments, cut, until)
+                .await?
+                .unwrap_or(upto),
+            None => upto,
+        };
+        let (rows, ranges) = state_at(&scratch, history, upto).await?;
         self.restore.steps.clear();
         let changed = stream.unplanned().cloned().collect();
         let log = (self.log, segments.as_slice());
@@ -333,24 +393,28 @@ impl LogRestore<'_> {
     }
 }
 
-/// Computes the state after all of a stream's changes, which committed before `upto`.
-async fn fold(
-    scratch: &ScratchDir,
-    stream: &mut ChangeStream,
-    upto: Lsn,
-) -> Result<(NetChanges, BTreeMap<Oid, RelationRange>), Fault> {
+/// Collects every version of the rows that a stream changes. A later version may lack an unchanged
+/// TOAST value.
+async fn fold(scratch: &ScratchDir, stream: &mut ChangeStream) -> Result<Fold, Fault> {
     let (env, own) = (scratch.env(), scratch.clone());
-    let parts = move || Ok::<_, Fault>((own.part("log")?, own.part("state")?));
-    let (versions, state) = env.blocking(parts).await?;
-    // Every version is needed, because a later one may lack an unchanged TOAST value.
+    let versions = env.blocking(move || own.part("log")).await?;
     let disk = Arc::clone(&env.disk);
     let fold = Fold::new(KeepVersions::All, disk, &versions, DEFAULT_MEMORY);
-    let fold = fold.take(env, stream).await?;
-    env.blocking(move || {
-        let history = fold.finish_history()?;
-        let rows = history.as_of(upto, &state, DEFAULT_MEMORY)?;
+    fold.take(env, stream).await
+}
+
+/// Computes the state after the changes that committed before `upto`.
+async fn state_at(
+    scratch: &ScratchDir,
+    versions: Fold,
+    upto: Lsn,
+) -> Result<(NetChanges, BTreeMap<Oid, RelationRange>), Fault> {
+    let own = scratch.clone();
+    let computing = move || {
+        let history = versions.finish_history()?;
+        let rows = history.as_of(upto, &own.part("state")?, DEFAULT_MEMORY)?;
         let ranges = rows.relations()?;
         Ok((rows, ranges))
-    })
-    .await
+    };
+    scratch.env().blocking(computing).await
 }

@@ -12,7 +12,9 @@ use super::short_lived;
 use super::skipped_objects::missing_databases;
 use super::{Destination, Restorer, large_objects, patterns};
 use crate::globals::{GlobalStatement, Globals};
+use crate::identifier::quote;
 use crate::member::catalog::from_json;
+use crate::member::noted::list;
 use crate::restore::{
     DatabaseRestore, Finding, Level, MISSING_ROLE, RestoredDatabase, TablePlan, TableRestore,
     TargetFacts, listed, overrule, plan_globals,
@@ -82,8 +84,15 @@ impl Restorer {
             return Ok(plan);
         }
         if let Some(globals) = globals(restore, selection, layer_reader).await? {
+            let must_join = !plan.target.is_superuser
+                && restore.options.owners
+                && restore.job_options.globals != Scope::Only;
+            let owners = match must_join {
+                true => owners(selection, layer_reader).await?,
+                false => BTreeSet::new(),
+            };
             let (statements, findings) =
-                plan_globals(maintenance, &globals, &mut plan.target).await?;
+                plan_globals(maintenance, globals, &owners, &mut plan.target).await?;
             plan.globals = statements;
             plan.add(None, findings);
         }
@@ -183,6 +192,8 @@ impl Restorer {
         overrule(&mut findings, definitions.differences.iter().cloned());
         overrule(&mut findings, selected.without.findings());
         overrule(&mut findings, lone_parents(selected, definitions));
+        overrule(&mut findings, lone_children(selected, definitions));
+        overrule(&mut findings, subscriptions(definitions));
         let patterns = patterns::findings(restore, selected, definitions)?;
         overrule(&mut findings, patterns);
         Ok((contents, findings))
@@ -239,6 +250,80 @@ fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Ve
     let lone = lone.values();
     lone.map(|entry| Finding::blocks(entry.display_name(), why, help))
         .collect()
+}
+
+/// Returns a finding for each restored table whose children by inheritance are not restored. A query
+/// of the table showed their rows too.
+fn lone_children(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Vec<Finding> {
+    let Some(chosen) = selected.chosen() else {
+        return Vec::new();
+    };
+    let by_id = definitions.archive.by_id();
+    let is_left =
+        |it: &&Entry| !chosen.contains(&it.oid) && !selected.without.relations.contains(&it.oid);
+    let heirs = definitions.archive.entries.iter();
+    let heirs =
+        heirs.filter(|it| it.kind() == Kind::Table && it.definition.contains("\nINHERITS ("));
+    let mut children: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for child in heirs.filter(is_left) {
+        let parents = child.needs.iter().filter_map(|id| by_id.get(id));
+        for parent in parents.filter(|it| it.is_table() && chosen.contains(&it.oid)) {
+            children
+                .entry(parent.display_name())
+                .or_default()
+                .push(&child.name);
+        }
+    }
+    let finding = |(parent, children): (String, Vec<&str>)| {
+        let why = format!(
+            "it is in tables that inherit from it, which are not restored: {}",
+            list(&children)
+        );
+        // Only the catalogs of TimescaleDB, which come with the whole database, make them its chunks.
+        let help = match children.iter().all(|it| it.starts_with("_hyper_")) {
+            true => {
+                "restore the whole database under another name, and copy the hypertable's rows from there"
+            }
+            false => "name those tables too, or restore the whole database",
+        };
+        Finding::missing(format!("a part of the rows of {parent}"), why).help(help)
+    };
+    children.into_iter().map(finding).collect()
+}
+
+/// Returns a finding for each subscription that is restored.
+fn subscriptions(definitions: &DatabaseSchema) -> Vec<Finding> {
+    let entries = definitions.subset.entries.iter();
+    let restored =
+        entries.filter(|it| it.label == "SUBSCRIPTION" && definitions.options.subscriptions);
+    let finding = |entry: &Entry| {
+        let how = format!(
+            "it is disabled, and names the original's replication slot: dropping it would drop that slot; \
+             in a copy, first run ALTER SUBSCRIPTION {} SET (slot_name = NONE)",
+            quote(&entry.name)
+        );
+        Finding::changed(entry.display_name(), how)
+    };
+    restored.map(finding).collect()
+}
+
+/// Returns the roles that own a restored database, or an object in one.
+async fn owners(
+    selection: &Selection,
+    layer_reader: &dyn LayerReader,
+) -> Result<BTreeSet<String>, Fault> {
+    let mut owners = BTreeSet::new();
+    for database in &selection.databases {
+        let newest = database.newest()?;
+        let archive = Archive::parse(
+            &layer_reader
+                .blob(newest.layer, &newest.catalog.schema)
+                .await?,
+        )?;
+        owners.extend(archive.entries.into_iter().filter_map(|entry| entry.owner));
+        owners.insert(newest.catalog.facts.owner.clone());
+    }
+    Ok(owners)
 }
 
 /// Returns the finding for large objects, which the schema does not list.

@@ -16,6 +16,7 @@ use super::patterns::KINDS;
 use super::selection::SelectedDatabase;
 use crate::identifier::{literal, qualified};
 use crate::layout::Oid;
+use crate::member::noted::list;
 use crate::restore::{StagedTable, TableRestore, TargetFacts, exists, limit_rights};
 use crate::schema::{Archive, Entry, EntryId, Kind, Plan, PlanOptions, Step, mend};
 use crate::session::Session;
@@ -281,38 +282,93 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
     );
     let columns = ask(session, CONTEXT, &sql).await?.into_iter();
     let columns: Vec<(String, bool)> = columns.map(|row| (row.text(0), row.flag(1))).collect();
-    let copy = copy_statement(&old, &new, &columns);
-    let copy = copy.map(|sql| format!("to overwrite the rows of {old} with its rows: {sql}"));
-    let swap = (table.schema == table.to_schema).then(|| {
-        format!(
+    let mut steps =
+        RowStatements::of(&old, &new, &columns).map_or_else(Vec::new, |it| it.describe(&old));
+    let sql = format!(
+        "SELECT k.conrelid::pg_catalog.regclass::text FROM pg_catalog.pg_constraint AS k \
+         WHERE k.confrelid = {living} AND k.conrelid <> k.confrelid AND k.confdeltype IN ('c', 'n', 'd') GROUP BY 1 ORDER BY 1"
+    );
+    let cascades: Vec<String> = (ask(session, CONTEXT, &sql)
+        .await?
+        .iter()
+        .map(|row| row.text(0)))
+    .collect();
+    if !cascades.is_empty() {
+        let tables = list(&cascades);
+        steps.push(format!(
+            "a DELETE in {old} also deleted or changed rows of {tables}: restore those too"
+        ));
+    }
+    let sql = format!(
+        "SELECT FROM pg_catalog.pg_inherits WHERE {living} IN (inhparent, inhrelid) AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhparent = {restored})"
+    );
+    // A swap would take the table out of its family, or its children's rows out of it.
+    if table.schema == table.to_schema && ask(session, CONTEXT, &sql).await?.is_empty() {
+        let sequences = carry_sequences(session, &living, &restored).await?;
+        steps.push(format!(
             "to swap it in for {old} (foreign keys and views of other tables will still use the \
              old table): BEGIN; ALTER TABLE {old} RENAME TO {aside}; ALTER TABLE {new} RENAME TO \
-             {name}; COMMIT;"
-        )
-    });
-    Ok(copy.into_iter().chain(swap).collect())
+             {name};{sequences} COMMIT;"
+        ));
+    }
+    Ok(steps)
 }
 
-/// Builds the statement that copies the restored rows over the live ones and keeps rows that were
-/// added since. Each column has a flag for whether it is in the primary key. Returns `None` if
-/// there is no key.
-fn copy_statement(old: &str, new: &str, columns: &[(String, bool)]) -> Option<String> {
-    let list = |names: Vec<&str>| names.join(", ");
-    let all = list(columns.iter().map(|(name, _)| name.as_str()).collect());
-    let (keys, others): (Vec<_>, Vec<_>) = columns.iter().partition(|(_, is_key)| *is_key);
-    let keys = list(keys.into_iter().map(|(name, _)| name.as_str()).collect());
-    let others = others.into_iter();
-    let others = others.map(|(name, _)| format!("{name} = excluded.{name}"));
-    let others: Vec<String> = others.collect();
-    let action = match others.is_empty() {
-        true => "NOTHING".to_owned(),
-        false => format!("UPDATE SET {}", others.join(", ")),
-    };
-    (!keys.is_empty()).then(|| {
-        format!(
-            "INSERT INTO {old} ({all}) OVERRIDING SYSTEM VALUE SELECT {all} FROM {new} ON CONFLICT ({keys}) DO {action};"
-        )
-    })
+/// Builds the statements that continue the restored table's sequences where the live table's are,
+/// so that no number is given out twice.
+async fn carry_sequences(session: &Session, living: &str, restored: &str) -> Result<String, Fault> {
+    let sql = format!(
+        "SELECT pg_catalog.format(' SELECT setval(%L, last_value, is_called) FROM %s;', s.new, s.old) \
+         FROM pg_catalog.pg_attribute AS a JOIN pg_catalog.pg_attribute AS b ON b.attrelid = {restored} AND b.attname = a.attname, \
+         LATERAL (SELECT pg_catalog.pg_get_serial_sequence(a.attrelid::pg_catalog.regclass::text, a.attname) AS old, \
+             pg_catalog.pg_get_serial_sequence(b.attrelid::pg_catalog.regclass::text, b.attname) AS new OFFSET 0) AS s \
+         WHERE a.attrelid = {living} AND a.attnum > 0 AND NOT a.attisdropped AND s.old <> s.new ORDER BY a.attnum"
+    );
+    let rows = ask(session, CONTEXT, &sql).await?;
+    Ok(rows.iter().map(|row| row.text(0)).collect())
+}
+
+/// The statements that bring restored rows into the live table.
+#[derive(Debug, PartialEq, Eq)]
+struct RowStatements {
+    /// Inserts the missing rows, and changes no other.
+    insert: String,
+    /// Sets rows back. It lacks the condition that chooses them, so that nobody runs it for all.
+    update: Option<String>,
+}
+
+impl RowStatements {
+    /// Each column has a flag for whether it is in the primary key. Returns `None` without a key.
+    fn of(old: &str, new: &str, columns: &[(String, bool)]) -> Option<Self> {
+        let list = |is_key: Option<bool>, prefix: &str| {
+            let chosen = columns
+                .iter()
+                .filter(|it| is_key.is_none_or(|is_key| it.1 == is_key));
+            Vec::from_iter(chosen.map(|(name, _)| format!("{prefix}{name}"))).join(", ")
+        };
+        let (all, keys, others) = (list(None, ""), list(Some(true), ""), list(Some(false), ""));
+        (!keys.is_empty()).then(|| Self {
+            insert: format!(
+                "INSERT INTO {old} ({all}) OVERRIDING SYSTEM VALUE SELECT {all} FROM {new} ON CONFLICT ({keys}) DO NOTHING;"
+            ),
+            update: (!others.is_empty()).then(|| {
+                format!(
+                    "UPDATE {old} AS live SET ({others}) = ROW({}) FROM {new} AS was WHERE ({}) = ({}) AND <condition>;",
+                    list(Some(false), "was."),
+                    list(Some(true), "live."),
+                    list(Some(true), "was.")
+                )
+            }),
+        })
+    }
+
+    fn describe(self, table: &str) -> Vec<String> {
+        let insert = format!("to put back the rows that {table} lacks: {}", self.insert);
+        let update = self.update.map(|sql| {
+            format!("to set back the rows that a condition chooses, which undoes all their later updates: {sql}")
+        });
+        std::iter::once(insert).chain(update).collect()
+    }
 }
 
 fn needs_one(entry: &Entry, ids: &BTreeSet<EntryId>) -> bool {
@@ -404,17 +460,25 @@ mod tests {
             let columns: Vec<_> = columns
                 .map(|(name, is_key)| ((*name).to_owned(), *is_key))
                 .collect();
-            copy_statement("s.t", "s.t_old", &columns)
+            RowStatements::of("s.t", "s.t_old", &columns)
         };
+        let both = copy(&[("id", true), ("\"Total\"", false)]).expect("a key");
         assert_eq!(
-            copy(&[("id", true), ("\"Total\"", false)]).as_deref(),
+            both.insert,
+            "INSERT INTO s.t (id, \"Total\") OVERRIDING SYSTEM VALUE SELECT id, \"Total\" FROM s.t_old \
+             ON CONFLICT (id) DO NOTHING;"
+        );
+        assert_eq!(
+            both.update.as_deref(),
             Some(
-                "INSERT INTO s.t (id, \"Total\") OVERRIDING SYSTEM VALUE SELECT id, \"Total\" FROM s.t_old \
-                 ON CONFLICT (id) DO UPDATE SET \"Total\" = excluded.\"Total\";"
+                "UPDATE s.t AS live SET (\"Total\") = ROW(was.\"Total\") FROM s.t_old AS was \
+                 WHERE (live.id) = (was.id) AND <condition>;"
             )
         );
-        let all = copy(&[("a", true), ("b", true)]).expect("a key");
-        assert!(all.ends_with("(a, b) DO NOTHING;"), "{all}");
+        assert_eq!(
+            copy(&[("a", true), ("b", true)]).expect("a key").update,
+            None
+        );
         assert_eq!(copy(&[("a", false)]), None);
     }
 }

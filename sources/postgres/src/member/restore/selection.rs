@@ -2,13 +2,14 @@
 //! for each relation, its base objects and the layers whose changes apply.
 
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, Target};
+use holdfast_types::{Fault, Position, Target};
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::OnceCell;
 
 use super::choose::choose;
-use super::instant::InstantPosition;
+use super::end_times::note_end_times;
+use super::instant::{InstantPosition, trim_to};
 use super::log::{LogRestore, LoggedState};
 use super::skipped_objects::SkippedObjects;
 use super::unknown::UnknownObjects;
@@ -205,8 +206,11 @@ impl Selection {
         }
         // With a log, the point lies after the layers.
         let in_layers = restore.as_of.filter(|_| log.is_none());
+        let mut unknown = UnknownObjects::new(layer_reader);
+        if let Some(time) = in_layers.and_then(Position::time) {
+            chains.values_mut().for_each(|chain| trim_to(time, chain));
+        }
         let mut databases = Vec::new();
-        let mut unknown = UnknownObjects::new(&chains);
         for (database, name, into) in choose(restore, &chains)? {
             // One database may be restored into several, and each needs its own copy of the layers.
             let layers = match chains.get_mut(&database) {
@@ -257,6 +261,8 @@ impl Selection {
         unknown.refuse(restore.as_of)?;
         if let Some(log) = &log {
             log.extend(&mut databases).await?;
+        } else if restore.as_of.is_none() {
+            note_end_times(&databases, layer_reader, &restore.notes)?;
         }
         databases
             .iter_mut()

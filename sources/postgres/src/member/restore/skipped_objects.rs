@@ -93,7 +93,17 @@ impl SkippedObjects {
                 without.missing.push(missing);
             }
         }
-        without.use_patterns(exclude, &patterns, database, &archive);
+        // The tables of extensions have rows in the backup, but no entries in its schema.
+        let layouts = newest.catalog.relations.iter().map(|entry| &entry.layout);
+        let of_extension = Handling::Whole(WholeReason::ExtensionConfiguration);
+        let mut names = Vec::new();
+        for layout in layouts.filter(|it| it.handling == of_extension) {
+            names.push([database, layout.schema.as_str(), layout.name.as_str()]);
+            if patterns.has_table(database, &layout.schema, &layout.name) {
+                without.relations.insert(layout.oid);
+            }
+        }
+        without.use_patterns(exclude, &patterns, (database, &archive), names);
         if without.skips_cron {
             without.skip_cron(&archive, newest);
         }
@@ -118,23 +128,17 @@ impl SkippedObjects {
         self.entries.extend(gone);
     }
 
-    fn use_patterns(
+    fn use_patterns<'a>(
         &mut self,
         exclude: &holdfast_types::Exclusions,
         patterns: &ExclusionPatterns,
-        database: &str,
-        archive: &Archive,
+        (database, archive): (&'a str, &'a Archive),
+        mut names: Vec<[&'a str; 3]>,
     ) {
-        let names = archive.entries.iter().filter(|entry| is_relation(entry));
-        let names: Vec<[&str; 3]> = names
-            .map(|entry| {
-                [
-                    database,
-                    entry.schema.as_deref().unwrap_or_default(),
-                    &entry.name,
-                ]
-            })
-            .collect();
+        let relations = archive.entries.iter().filter(|entry| is_relation(entry));
+        names.extend(
+            relations.map(|it| [database, it.schema.as_deref().unwrap_or_default(), &it.name]),
+        );
         for (text, pattern) in exclude.tables.iter().zip(&patterns.tables) {
             if names.iter().any(|name| pattern.matches(name)) {
                 self.used.insert(text.clone());

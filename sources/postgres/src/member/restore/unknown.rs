@@ -37,18 +37,12 @@ pub(super) struct UnknownObjects {
 }
 
 impl UnknownObjects {
-    /// Creates an empty list for databases with these layers.
-    pub(super) fn new(chains: &BTreeMap<Oid, Vec<LayerCatalog>>) -> Self {
-        let end = |back: usize| {
-            let layers = chains
-                .values()
-                .filter_map(|chain| chain.iter().nth_back(back));
-            layers.map(|layer| layer.catalog.ended_at).max()
-        };
+    /// Creates an empty list for a restore from these layers.
+    pub(super) fn new(layer_reader: &dyn LayerReader) -> Self {
+        let newest = (0..layer_reader.layers()).rev().take(2);
         Self {
-            objects: Vec::new(),
-            ends: [end(0), end(1)].into_iter().flatten().collect(),
-            covered_until: None,
+            ends: newest.filter_map(|it| layer_reader.named_end(it)).collect(),
+            ..Self::default()
         }
     }
 

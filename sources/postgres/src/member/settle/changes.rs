@@ -179,7 +179,7 @@ impl ChangeCollector {
             if let Some(event) = event {
                 if let Event::Commit(transaction) = &event {
                     debug_assert!(window.contains(&transaction.commit));
-                    self.latest = self.latest.max(transaction.time);
+                    self.latest = self.latest.max(transaction.time.unwrap_or_default());
                     if let Some(times) = &mut self.times {
                         times.add(transaction);
                         if times.is_full() {
@@ -254,14 +254,15 @@ fn lost() -> Fault {
 
 impl Times {
     fn add(&mut self, transaction: &Transaction) {
+        let time = transaction.time.unwrap_or_default();
         if self.pending.is_empty() {
             self.first = transaction.commit;
-            self.latest = transaction.time;
+            self.latest = time;
         }
         self.last = transaction.commit;
-        self.latest = self.latest.max(transaction.time);
+        self.latest = self.latest.max(time);
         self.pending.put_u64(transaction.commit.0);
-        self.pending.put_u64(transaction.time.as_micros());
+        self.pending.put_u64(time.as_micros());
     }
 
     fn is_full(&self) -> bool {

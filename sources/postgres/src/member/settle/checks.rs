@@ -1,6 +1,7 @@
 //! Checks that the server, the database and the hold are still those that were planned.
 
 use holdfast_types::{ErrorCode, Fault};
+use tokio_postgres::error::SqlState;
 
 use super::SettleContext;
 use crate::dsn::Dsn;
@@ -11,7 +12,7 @@ use crate::member::holds::needed_from;
 use crate::member::plan::DatabasePlan;
 use crate::member::{PostgresMember, budget};
 use crate::replication::{ReplicationSession, SystemIdentity};
-use crate::session::Session;
+use crate::session::{Session, sql_state};
 
 /// Reads the server's system id in the same way as planning did. A managed service may deny access
 /// to the SQL function.
@@ -85,6 +86,19 @@ impl SettleContext<'_> {
         let from = needed_from(self.backup, log.start);
         hold::verify_present(&self.session, slot, database, from, &then, &now).await?;
         self.check_wal_budget().await
+    }
+
+    /// Ends the chain if an error shows that the log passes a time without the publication. The
+    /// server can never decode that part, even if the publication is created again.
+    pub(super) fn check_publication(&self, fault: &Fault) -> Result<(), Fault> {
+        let (publication, _) = self.hold_names();
+        let is_undefined = sql_state(fault) == Some(SqlState::UNDEFINED_OBJECT.code());
+        if publication.is_empty() || !is_undefined || !fault.message.contains(publication) {
+            return Ok(());
+        }
+        let message = format!("the chain's publication {publication} was dropped");
+        Err(Fault::new(ErrorCode::HistoryGone, message)
+            .hint("take a full backup: it starts a new chain"))
     }
 
     /// Checks the hold's retained WAL against its budget.

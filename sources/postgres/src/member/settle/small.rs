@@ -30,6 +30,8 @@ use crate::member::stamps;
 use crate::member::together::{GroupBlocks, ReadGroup, RelationRows, groups, with_expressions};
 use crate::session::Session;
 
+/// The space that even an empty row takes in a page.
+const SMALLEST_ROW_BYTES: u64 = 28;
 /// The number of additional concurrent statements, if the member has idle streams.
 const MORE_AT_ONCE: usize = 1;
 
@@ -143,6 +145,12 @@ impl SmallCopies {
                         let bytes = size(&layout);
                         let restless = SmallRelation { layout, bytes };
                         (settling.restless()).insert(restless.layout.oid, restless);
+                        continue;
+                    }
+                    // An extension may add rows to a query. The size of a restless one is outdated.
+                    if sum.rows.0 > size(layout) / SMALLEST_ROW_BYTES
+                        && !settling.restless().contains_key(&layout.oid)
+                    {
                         continue;
                     }
                     let object = match blocks.is_empty() {
@@ -263,6 +271,7 @@ async fn fetch_group(
     let session = member.data(&settling.plan.name).await?;
     // Each group has its own transaction, so a relation is only locked while its group is read.
     import(&session, snapshot).await?;
+    session.execute(&session.wait_briefly()).await?;
     let rows = group.fetch(Some(&member.throttle), &session).await?;
     let unmoved = unmoved(&session, &group.relations).await?;
     session.execute("COMMIT").await?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::SettleContext;
 use super::schema::SnapshotSchema;
+use super::yielding_dump::dump_yielding;
 use crate::catalog;
 use crate::exact::{HeldSnapshot, import, moved_since};
 use crate::expressions::{self, Expression};
@@ -19,7 +20,7 @@ use crate::member::left_out::Gaps;
 use crate::member::noted;
 use crate::member::stamps::{self, DatabaseStamps};
 use crate::restore::MaterializedView;
-use crate::schema::{DumpOptions, dump, money};
+use crate::schema::{DumpOptions, money};
 use crate::sequences::{self, SequenceFacts, SequenceValue};
 use crate::session::{LOCK_TIMEOUT, Purpose, Session};
 
@@ -205,7 +206,11 @@ pub(super) async fn schema(
     };
     let mut is_last = false;
     loop {
-        let fault = match dump(&tool, &settling.dsn, &options).await {
+        let dsn = settling
+            .dsn
+            .with_fresh_password(&settling.member.env)
+            .await?;
+        let fault = match Box::pin(dump_yielding(&tool, &dsn, &options, held.session()?)).await {
             Ok(archive) => {
                 note_unreadable_money(settling, &archive).await?;
                 return Ok(archive.into());

@@ -12,7 +12,7 @@ use super::checks::system_id;
 use super::{SettleContext, late_ddl, view};
 use crate::catalog::databases;
 use crate::exact::{HeldSnapshot, log_end};
-use crate::layout::{Layout, Oid};
+use crate::layout::{Layout, Lsn, Oid};
 use crate::member::PostgresMember;
 use crate::member::catalog::{DatabaseCatalog, last_before, no_catalog, relation_id};
 use crate::member::left_out::Gaps;
@@ -37,7 +37,7 @@ pub(super) async fn leave_out(
     let session = server_session(member, fault.clone()).await?;
     let dsn = member.dsn.with_database(&session.info().database);
     let tool = member.dump_tool(session.info().major()).await?;
-    let tried = try_connection(&tool, &dsn).await;
+    let tried = try_connection(&tool, &dsn.with_fresh_password(&member.env).await?).await;
     tried.map_err(|fault| Fault {
         code: ErrorCode::Unavailable,
         ..fault
@@ -78,7 +78,10 @@ pub(super) async fn record(
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
     let missing = MissingObjects(why.map(|why| (String::new(), why)).into_iter().collect());
-    let position = last_before(log_end(session).await?);
+    let position = last_before(match log_end(session).await {
+        Err(fault) if !fault.is_retryable() && plan.log.is_none() => Lsn::ZERO,
+        other => other?,
+    });
     let at = Hlc::at(view::clock(session).await?);
     layer_writer.catalog(no_catalog()).await?;
     layer_writer.advance(None, ByteCount(0)).await?;

@@ -2,7 +2,8 @@
 
 use super::Finding;
 use super::target::TargetFacts;
-use crate::globals::{GlobalStatement, Globals};
+use crate::globals::{GlobalStatement, Globals, Role};
+use crate::identifier::quote;
 use crate::restore::publish::without_secrets;
 use crate::restore::refused::{attempt, reason};
 use crate::session::Session;
@@ -19,24 +20,34 @@ const MAKE_FIRST: &str = "create the role first, restore as a superuser, or rest
 
 /// Plans the statements that create the roles, memberships and tablespaces that a server lacks.
 /// Roles and memberships are tried in a transaction that is rolled back. This reveals what the
-/// server rejects, and which roles will exist. `target` is updated with those roles.
+/// server rejects, and which roles will exist. `target` is updated with those roles. The
+/// restoring role joins those of the new ones that are `owners`, so that it can give them objects.
 ///
 /// # Errors
 /// Any server error other than a rejection.
 pub(crate) async fn plan_globals(
     session: &Session,
-    globals: &Globals,
+    mut globals: Globals,
+    owners: &BTreeSet<String>,
     target: &mut TargetFacts,
 ) -> Result<(Vec<GlobalStatement>, Vec<Finding>), Fault> {
     let there: BTreeSet<String> = target.tablespaces.keys().cloned().collect();
-    let statements = |globals: &Globals| globals.statements(&target.roles, &there, target.major);
+    let mut missing = limit_attributes(session, &mut globals, target).await?;
+    let globals = &globals;
+    let statements = |globals: &Globals| {
+        let mut all = globals.statements(&target.roles, &there, target.major);
+        let spaces = all.iter().position(|it| it.name.starts_with("tablespace "));
+        let place = spaces.unwrap_or(all.len());
+        all.splice(place..place, join_owners(globals, owners, &target.roles));
+        all
+    };
     let (spaces, roles): (Vec<_>, Vec<_>) = statements(globals)
         .into_iter()
         .partition(|statement| statement.name.starts_with("tablespace "));
     // The server logs rejected statements, and password hashes must not appear in its log.
     let tried = statements(&without_passwords(globals));
     let known = target.roles.clone();
-    let (mut made, mut missing, mut refused) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let (mut made, mut refused) = (Vec::new(), BTreeMap::new());
     if !roles.is_empty() {
         run(session, CONTEXT, "BEGIN").await?;
         let all: Vec<&str> = tried.iter().map(|it| it.sql.as_str()).collect();
@@ -103,6 +114,79 @@ pub(crate) async fn plan_globals(
     }
     made.extend(spaces);
     Ok((made, findings))
+}
+
+/// Takes the attributes from new roles that the restoring role cannot give, and reports each.
+async fn limit_attributes(
+    session: &Session,
+    globals: &mut Globals,
+    target: &TargetFacts,
+) -> Result<Vec<Finding>, Fault> {
+    type Attribute = (&'static str, fn(&mut Role) -> &mut bool);
+    const ATTRIBUTES: [Attribute; 4] = [
+        ("SUPERUSER", |role| &mut role.superuser),
+        ("REPLICATION", |role| &mut role.replication),
+        ("BYPASSRLS", |role| &mut role.bypass_rls),
+        ("CREATEDB", |role| &mut role.create_database),
+    ];
+    let mut findings = Vec::new();
+    if target.is_superuser || !may_create_role(session, "").await? {
+        return Ok(findings);
+    }
+    for (word, flag) in ATTRIBUTES {
+        let new = globals
+            .roles
+            .iter_mut()
+            .filter(|it| !target.roles.contains(&it.name));
+        let with_it: Vec<&mut Role> = new
+            .filter_map(|role| (*flag(role)).then_some(role))
+            .collect();
+        if with_it.is_empty() || may_create_role(session, word).await? {
+            continue;
+        }
+        for role in with_it {
+            *flag(role) = false;
+            let object = format!("the attribute {word} of role {}", role.name.escape_debug());
+            let finding = Finding::missing(object, "the restoring role may not give it");
+            findings.push(finding.help(format!("ALTER ROLE {} {word}", quote(&role.name))));
+        }
+    }
+    Ok(findings)
+}
+
+/// Tries to create a role with an attribute. Managed services have rules of their own for this.
+async fn may_create_role(session: &Session, attribute: &str) -> Result<bool, Fault> {
+    let sql = format!(
+        "CREATE ROLE holdfast_trial_{} {attribute}",
+        session.info().pid
+    );
+    run(session, CONTEXT, "BEGIN").await?;
+    let refusal = attempt(session, CONTEXT, &sql).await?;
+    run(session, CONTEXT, "ROLLBACK").await?;
+    Ok(refusal.is_none())
+}
+
+/// Returns the statements that make the restoring role a member of the new roles among `owners`.
+fn join_owners(
+    globals: &Globals,
+    owners: &BTreeSet<String>,
+    known: &BTreeSet<String>,
+) -> Vec<GlobalStatement> {
+    // On RDS, a member of `rds_iam` can no longer log in with a password.
+    let uses_iam = |role: &String| {
+        (globals.memberships.iter()).any(|it| it.member == *role && it.group == "rds_iam")
+    };
+    let new = globals.roles.iter().map(|role| &role.name);
+    let joined =
+        new.filter(|name| owners.contains(*name) && !known.contains(*name) && !uses_iam(name));
+    let join = |name: &String| GlobalStatement {
+        name: format!(
+            "membership of the restoring role in {}",
+            name.escape_debug()
+        ),
+        sql: format!("GRANT {} TO CURRENT_USER", quote(name)),
+    };
+    joined.map(join).collect()
 }
 
 /// Returns a copy of the roles and memberships, without password hashes.

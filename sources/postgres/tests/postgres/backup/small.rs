@@ -319,6 +319,8 @@ async fn backup_across(server: &'static Server, sql: &str) -> (Job, String) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_column_that_took_another_ones_name_is_not_read_in_its_place() {
     let options = Options::of(Version::V15).set("wal_level", "replica");
+    // The read must not give way before the writer commits.
+    let options = options.set("deadlock_timeout", "100s");
     let server = Server::start(options).keep_for_test();
     for sql in [
         "ALTER TABLE t RENAME x TO z; ALTER TABLE t RENAME y TO x; ALTER TABLE t RENAME z TO y",

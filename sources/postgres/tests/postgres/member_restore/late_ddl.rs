@@ -60,6 +60,11 @@ fn state(server: &Server, database: &str) -> String {
 /// Takes a backup across `sql`, and restores it. Returns whether the result includes `sql`.
 async fn is_included(read: Before, sql: &str) -> bool {
     let server = Server::of_test();
+    // The backup must not give way at the locks that hold it up here.
+    server.psql(
+        "postgres",
+        "ALTER ROLE postgres SET deadlock_timeout = '100s'",
+    );
     let database = server.create_database("late");
     server.psql(&database, OBJECTS);
     let before = state(server, &database);

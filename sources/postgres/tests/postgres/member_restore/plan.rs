@@ -275,7 +275,9 @@ async fn same_problems(
     let missing: BTreeSet<String> = missing
         .map(|it| format!("database {} is missing", it.object))
         .collect();
-    store.restore(worker, restore).await.expect("restored");
+    Box::pin(store.restore(worker, restore))
+        .await
+        .expect("restored");
     let notes = restore.notes.take_all().into_iter();
     let problems: Vec<String> = notes.filter(|it| it.is_problem).map(|it| it.text).collect();
     let told = problems.iter().map(|text| match text.split_once(": ") {

@@ -4,7 +4,7 @@ use crate::restore::support::{
     Backup, INDEX_LIMITS, Watch, contents, load_table, restore_of, schema_text,
 };
 use holdfast_postgres::schema::{Plan, PlanOptions};
-use holdfast_postgres::sequences::{self, SequenceMode};
+use holdfast_postgres::sequences;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_types::Fault;
 
@@ -43,7 +43,7 @@ async fn every_finished_phase_survives_a_crash() -> Result<(), Fault> {
     restore.indexes(&plan, INDEX_LIMITS, watch).await?;
     crash();
     let session = restore.session().await?;
-    sequences::restore(&session, &backup.sequences, SequenceMode::Captured).await?;
+    sequences::restore(&session, &backup.sequences).await?;
     crash();
     restore.after(&plan, INDEX_LIMITS, watch).await?;
     crash();

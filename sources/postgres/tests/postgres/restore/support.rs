@@ -18,7 +18,7 @@ use holdfast_postgres::restore::{
     RestoreProgress, RowBlock, Target, load_noted,
 };
 use holdfast_postgres::schema::{Archive, DumpOptions, DumpTool, Plan, PlanOptions, dump};
-use holdfast_postgres::sequences::{self, SequenceMode, SequenceValue};
+use holdfast_postgres::sequences::{self, SequenceValue};
 use holdfast_postgres::session::{Purpose, Session};
 use holdfast_postgres::tuple::Tuple;
 use holdfast_postgres_testing::Server;
@@ -327,7 +327,7 @@ pub(crate) async fn run_with(
     }
     load_objects(&session, restore, backup).await?;
     watch.tick();
-    sequences::restore(&session, &backup.sequences, SequenceMode::Captured).await?;
+    sequences::restore(&session, &backup.sequences).await?;
     watch.tick();
     restore.indexes(&plan, INDEX_LIMITS, watch).await?;
     restore.after(&plan, INDEX_LIMITS, watch).await?;

@@ -208,10 +208,14 @@ impl<'a> DatabaseFollower<'a> {
                 self.backoff = FIRST_BACKOFF;
             }
             if !round.is_behind {
-                let took = clock.monotonic().saturating_sub(began);
                 let rounds = if is_stalled { SPOOLED_ROUNDS } else { ROUNDS };
-                let rest = (member.period / rounds).saturating_sub(took);
-                member.pause(rest).await?;
+                let left = || (began + member.period / rounds).saturating_sub(clock.monotonic());
+                let rested = context
+                    .stop
+                    .run_until_cancelled(follower.rest(left()))
+                    .await;
+                rested.ok_or(Halt::Stopped)?.map_err(Halt::Failed)?;
+                member.pause(left()).await?;
             }
         }
     }

@@ -1,0 +1,57 @@
+//! Asks at a terminal before a restore leaves out the collected log.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_types::{AsOf, Timestamp};
+use std::io::{BufRead, Write, stderr, stdin};
+
+use super::RestoreInvocation;
+use crate::context::Context;
+
+impl RestoreInvocation {
+    /// Offers to restore whole databases as of `latest`, if the command gives no time and the log
+    /// continues after the last backup.
+    pub(super) async fn offer_later_log(&mut self, context: &Context, api: &dyn ControlApi) {
+        let arguments = &self.arguments;
+        let is_open = arguments.as_of.is_none() && arguments.target.table.is_empty();
+        if !is_open || arguments.dry_run || arguments.schema_only || !context.output.can_ask() {
+            return;
+        }
+        let request = v1::ShowBackupRequest {
+            log_windows: true,
+            ..self.chain(&arguments.subdir)
+        };
+        // The restore itself reports a chain that cannot be read.
+        let shown = api.show_backup(request).await.unwrap_or_default();
+        let Some((end, until)) = find_later_log(&shown, &arguments.target.database) else {
+            return;
+        };
+        let _ = write!(
+            stderr().lock(),
+            "The last backup ended at {end}, and the collected log continues until {until}.\nRestore those commits too? [Y/n] "
+        );
+        let mut answer = String::new();
+        let _ = stdin().lock().read_line(&mut answer);
+        if !answer.trim_start().starts_with(['n', 'N']) {
+            self.arguments.as_of = Some(AsOf::Latest);
+        }
+    }
+}
+
+/// Returns the end of the last backup and of the log after it, for some databases or else all.
+fn find_later_log(
+    shown: &v1::ShowBackupResponse,
+    databases: &[String],
+) -> Option<(Timestamp, Timestamp)> {
+    let window = |it: &v1::LogWindow| Some((it.start.parse().ok()?, it.end.parse().ok()?));
+    let newest = shown.log_windows.iter().filter_map(window).max()?.0;
+    let windows = shown.log_windows.iter();
+    let own = windows.filter(|it| databases.is_empty() || databases.contains(&it.database));
+    let (end, until) = own.filter_map(window).filter(|it| it.0 == newest).min()?;
+    let is_last = shown
+        .layers
+        .last()?
+        .end
+        .parse()
+        .is_ok_and(|last: Timestamp| last < until);
+    is_last.then_some((end, until))
+}

@@ -1,0 +1,88 @@
+//! Keeps a manual backup from weakening the schedule that writes to the same collection.
+//!
+//! A new full would replace the schedule's chain. So the backup joins the schedule if it asks for
+//! the same thing. Otherwise it stands aside if its source allows that, and is refused if not.
+
+use holdfast_ledger::{Ledger, ScheduleRecord};
+use holdfast_types::{BackupMode, ErrorCode, Fault, SourceKind};
+
+use super::BackupRequest;
+use crate::core::Core;
+use crate::encryption::read_ring;
+use crate::schedule::{former_rings, open_keys};
+
+/// Adapts a manual backup to its collection's schedule. Returns a note if it changed the request.
+///
+/// # Errors
+/// `FailedPrecondition` if the backup would end the schedule's chain.
+pub(super) fn fit_to_schedule(
+    core: &Core,
+    parsed: &mut BackupRequest,
+    kind: SourceKind,
+) -> Result<Option<String>, Fault> {
+    let Some(schedule) = core.replica.read(|ledger| find_schedule(ledger, parsed)) else {
+        return Ok(None);
+    };
+    let (id, template) = (schedule.id, &schedule.template);
+    let has_own_keys = !parsed.keys.is_empty();
+    let mut taken = Vec::new();
+    if !has_own_keys && template.keys.is_some() {
+        parsed.keys = read_ring(open_keys(core, template.keys.as_ref())?)?;
+        parsed.former = former_rings(core, &schedule)?;
+        taken.push("keys");
+    }
+    let (own, usual) = (&mut parsed.job_options, &template.job_options);
+    let has_chain = schedule.partner.is_some() || usual.recovery_point.is_some();
+    let differs = has_own_keys || parsed.target != template.target || own.exclude != usual.exclude;
+    let mut note = None;
+    if has_chain && differs && parsed.mode == BackupMode::Full && parsed.start_chain != Some(false)
+    {
+        if !kind.is_logged() || parsed.start_chain.is_some() || own.recovery_point.is_some() {
+            let message = format!(
+                "this backup would replace the chain of schedule {id}, which has other objects or keys"
+            );
+            return Err(
+                Fault::new(ErrorCode::FailedPrecondition, message).hint(format!(
+                    "use another collection, or `holdfast schedule run {id}`"
+                )),
+            );
+        }
+        parsed.start_chain = Some(false);
+        note = Some(format!(
+            "this backup starts no chain, so that the chain of schedule {id} goes on"
+        ));
+    }
+    if parsed.start_chain != Some(false)
+        && own.recovery_point.is_none()
+        && usual.recovery_point.is_some()
+    {
+        own.recovery_point = usual.recovery_point;
+        taken.push("recovery point");
+    }
+    let joins = (!taken.is_empty()).then(|| {
+        format!(
+            "this backup has the {} of schedule {id}",
+            taken.join(" and ")
+        )
+    });
+    let notes: Vec<String> = joins.into_iter().chain(note).collect();
+    Ok((!notes.is_empty()).then(|| notes.join("; ")))
+}
+
+/// Returns the source's schedule for the collection. Of a pair, it is the one for incrementals,
+/// which has the former keys.
+fn find_schedule(ledger: &Ledger, parsed: &BackupRequest) -> Option<ScheduleRecord> {
+    let collection = parsed.collection.to_string();
+    let is_own = |it: &&ScheduleRecord| {
+        it.template.source == parsed.source && it.template.collection == collection
+    };
+    let own = ledger.schedules().filter(is_own);
+    let best = own.max_by_key(|it| {
+        (
+            it.template.target == parsed.target,
+            !it.paused,
+            it.former_keys.len(),
+        )
+    });
+    best.cloned()
+}

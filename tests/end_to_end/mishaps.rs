@@ -1,0 +1,10 @@
+//! Ordinary situations in which a backup tool easily gives a wrong result, fails without need, or
+//! harms the application.
+
+mod collections;
+mod omissions;
+pub(crate) mod scene;
+mod schedules;
+mod times;
+mod timescale;
+mod yielding;

@@ -1,0 +1,123 @@
+//! Collections that somebody copied, in part or to an odd place.
+
+use super::scene::{Scene, assert_ends};
+
+const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, item text);
+    INSERT INTO orders SELECT n, md5(n::text) FROM generate_series(1, 50000) AS n";
+
+#[test]
+fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    backup("--start-chain").assert_ok();
+    scene.sql("INSERT INTO orders VALUES (1)");
+    backup("--append").assert_ok();
+    scene
+        .types("cp -r c cut && rm -r cut/incrementals")
+        .assert_ok();
+    let restore =
+        |from: &str, to: &str| scene.types(&format!("holdfast restore ./{from} --to $SERVER/{to}"));
+    assert_ends(&restore("cut", "strict --strict"), 4, "is missing");
+    assert_ends(&restore("cut", "older"), 8, "is not the newest one");
+    assert_ends(&scene.types("holdfast verify ./cut"), 6, "is missing");
+
+    scene.sql("INSERT INTO orders VALUES (2)");
+    backup("").assert_ok();
+    let count = |database| scene.server.psql(database, "SELECT count(*) FROM orders");
+    scene
+        .types("cp -r c bare && rm -r bare/metadata")
+        .assert_ok();
+    restore("bare", "newest").assert_ok();
+    assert_eq!(count("newest"), "2");
+    scene
+        .types("rm -r $(ls -d c/2*/*/* | tail -n 1)")
+        .assert_ok();
+    assert_ends(&restore("c", "previous"), 8, "is not the newest one");
+    assert_eq!(count("previous"), "1");
+}
+
+#[tokio::test]
+async fn a_hole_in_the_log_is_a_problem_of_a_restore_as_of_latest() {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let mut follower = scene.follow().await;
+    let lsn =
+        scene.sql("INSERT INTO orders VALUES (1) RETURNING pg_current_wal_insert_lsn() - '0/0'");
+    let lsn: u64 = lsn
+        .lines()
+        .next()
+        .and_then(|it| it.parse().ok())
+        .expect("a number");
+    scene.wait_for_log().await;
+    scene.sql("INSERT INTO orders VALUES (2)");
+    scene.wait_for_log().await;
+    follower.kill();
+    let segments = scene.segments();
+    let (_, lost) = segments
+        .iter()
+        .find(|(id, _)| id.end > lsn)
+        .expect("a segment");
+    std::fs::remove_file(lost).expect("removed");
+    let restore = "holdfast restore ./c --to $SERVER/copy --as-of latest";
+    assert_ends(
+        &scene.types(&format!("{restore} --strict")),
+        4,
+        "a part of the collected log",
+    );
+    assert_ends(&scene.types(restore), 8, "a part of the collected log");
+}
+
+#[test]
+fn stray_files_are_ignored_and_a_short_file_is_damage() {
+    let scene = Scene::new(ORDERS);
+    scene
+        .types("holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    let strays = r#"for d in $(find c -type d); do touch "$d/$(printf 'Icon\r')" "$d/$(printf 'caf\351')"; done"#;
+    scene.types(strays).assert_ok();
+    scene
+        .types("holdfast restore ./c --to $SERVER/whole")
+        .assert_ok();
+    scene
+        .types("truncate -s 1000 $(ls -S c/2*/*/*/data/*.hf* | head -n 1)")
+        .assert_ok();
+    assert_ends(
+        &scene.types("holdfast restore ./c --to $SERVER/short"),
+        6,
+        "damaged",
+    );
+    let dump =
+        scene.types("echo PGDMP > shop.dump; holdfast restore ./shop.dump --to $SERVER/dump");
+    assert_ends(&dump, 4, "pg_restore");
+}
+
+#[test]
+fn a_file_system_without_hard_links_takes_a_backup() {
+    let scene = Scene::new("CREATE TABLE orders AS SELECT 1 AS id");
+    // Stands in for exFAT, which needs a device and a driver.
+    let refusal = "printf '#include <errno.h>\\nint linkat() { errno = EPERM; return -1; }' | cc -w -shared -fPIC -xc - -o links.so";
+    scene.types(refusal).assert_ok();
+    scene
+        .types("export LD_PRELOAD=$PWD/links.so; holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    scene.types("holdfast verify ./c").assert_ok();
+}
+
+#[test]
+fn an_older_passphrase_restores_the_times_of_its_chain() {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    scene.types("echo old > old; echo new > new").assert_ok();
+    backup("--passphrase-file old --start-chain").assert_ok();
+    scene.sql("INSERT INTO orders VALUES (1)");
+    let time = scene.now();
+    scene.sql("INSERT INTO orders VALUES (2)");
+    backup("--passphrase-file old --append --revision-history").assert_ok();
+    backup("--passphrase-file new").assert_ok();
+    let restore =
+        format!("holdfast restore ./c --to $SERVER/copy --as-of {time} --passphrase-file old");
+    scene.types(&restore).assert_ok();
+    assert_eq!(
+        scene.server.psql("copy", "SELECT count(*) FROM orders"),
+        "1"
+    );
+}

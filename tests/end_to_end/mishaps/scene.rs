@@ -1,0 +1,134 @@
+//! A server with the database `shop`, and a directory in which a user types commands.
+
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::{Output, Process, Shape, TestDirectory, eventually, type_line};
+use holdfast_types::{SegmentId, Timestamp};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// The cluster for the cases that need one.
+pub(crate) const SMALL: Shape = Shape {
+    coordinators: 1,
+    zones: 1,
+    workers_per_zone: 1,
+    slots: 2,
+};
+
+pub(crate) struct Scene {
+    pub(crate) server: Server,
+    pub(crate) directory: TestDirectory,
+}
+
+impl Scene {
+    /// Starts a server, and runs `sql` in `shop`.
+    pub(crate) fn new(sql: &str) -> Self {
+        Self::with(Options::default(), sql)
+    }
+
+    pub(crate) fn with(options: Options, sql: &str) -> Self {
+        let server = Server::start(options);
+        server.psql("postgres", "CREATE DATABASE shop");
+        server.psql("shop", sql);
+        Self {
+            server,
+            directory: TestDirectory::create(),
+        }
+    }
+
+    pub(crate) fn sql(&self, sql: &str) -> String {
+        self.server.psql("shop", sql)
+    }
+
+    /// Runs a shell line, in which `$SERVER` is the server's address without a database.
+    pub(crate) fn types(&self, line: &str) -> Output {
+        let server = format!("postgres://postgres@127.0.0.1:{}", self.server.port());
+        type_line(self.directory.root(), &format!("SERVER={server}\n{line}"))
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        let micros = self.sql("SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8");
+        Timestamp::from_micros(micros.parse().expect("a number"))
+    }
+
+    /// Protects `shop` continuously in the collection `c`.
+    pub(crate) async fn follow(&self) -> Process {
+        let (server, into) = (self.server.dsn("shop"), self.directory.path("c"));
+        let state = self.directory.path("follower");
+        let words = [
+            "backup",
+            &server,
+            "INTO",
+            &into,
+            "--recovery-point",
+            "1s",
+            "--state-dir",
+            &state,
+        ];
+        let follower = Process::start(
+            "follower",
+            self.directory.root(),
+            words.map(String::from).to_vec(),
+        );
+        self.wait_for_log().await;
+        follower
+    }
+
+    /// Waits until the collected log reaches the present.
+    pub(crate) async fn wait_for_log(&self) {
+        self.wait_for_logs(1).await;
+    }
+
+    /// Waits until the logs of this many databases reach the present.
+    pub(crate) async fn wait_for_logs(&self, databases: usize) {
+        let now = self.now();
+        let reach = || {
+            let segments = self.segments();
+            let later = segments.iter().filter(|(id, _)| id.until > now);
+            // A log has a directory for each hour.
+            BTreeSet::from_iter(later.map(|(_, path)| path.ancestors().nth(2))).len() >= databases
+        };
+        eventually("the log reaches the present", || async {
+            reach().then_some(())
+        })
+        .await;
+    }
+
+    /// Returns the segments of the collection `c`, in order.
+    pub(crate) fn segments(&self) -> Vec<(SegmentId, PathBuf)> {
+        let files = self.files("c", ".hfl").into_iter();
+        let named =
+            files.filter_map(|path| Some((path.file_name()?.to_str()?.parse().ok()?, path)));
+        let mut segments: Vec<_> = named.collect();
+        segments.sort();
+        segments
+    }
+
+    /// Returns the files below a directory whose names have this ending, in order.
+    pub(crate) fn files(&self, directory: &str, ending: &str) -> Vec<PathBuf> {
+        let mut files = Vec::new();
+        list(&self.directory.root().join(directory), &mut files);
+        files.retain(|path| path.to_string_lossy().ends_with(ending));
+        files.sort();
+        files
+    }
+}
+
+fn list(directory: &Path, files: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        match entry.path() {
+            path if path.is_dir() => list(&path, files),
+            path => files.push(path),
+        }
+    }
+}
+
+/// Checks a command's exit code, and that it has said something.
+#[track_caller]
+pub(crate) fn assert_ends(output: &Output, code: i32, words: &str) {
+    let said = format!("{}{}", output.stdout, output.stderr);
+    assert!(
+        output.code == code && said.contains(words),
+        "{}: {said}",
+        output.code
+    );
+}

@@ -1,0 +1,104 @@
+//! Holdfast gives way to the application and its server.
+
+use holdfast_postgres_testing::Options;
+use holdfast_tests::eventually;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::scene::Scene;
+
+const TABLES: u64 = 6;
+
+/// Alters two tables in one transaction, in an order that a seed chooses. Between them it waits
+/// longer than `deadlock_timeout`, so that the server would pick it as the victim of a deadlock.
+fn migrate(scene: &Scene, step: u64) -> Result<String, String> {
+    let first = step * 5 % TABLES;
+    let second = (first + 1 + step * 3 % (TABLES - 1)) % TABLES;
+    let change = |table: u64| match (step + table) % 3 {
+        0 => format!("ALTER TABLE t{table} ADD c{step} int"),
+        1 => format!("TRUNCATE t{table}"),
+        _ => format!("ALTER TABLE t{table} ALTER v SET DEFAULT {step}"),
+    };
+    let sql = format!(
+        "BEGIN; {}; SELECT pg_sleep(1.5); {}; COMMIT",
+        change(first),
+        change(second)
+    );
+    scene.server.try_psql("shop", &sql)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_step_of_a_migration_is_the_victim_of_a_deadlock() {
+    let tables =
+        (0..TABLES).map(|it| format!("CREATE TABLE t{it} (id serial PRIMARY KEY, v int);"));
+    let scene = Scene::new(&tables.collect::<String>());
+    let _follower = scene.follow().await;
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|threads| {
+        threads.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                scene
+                    .types("holdfast backup $SERVER/shop INTO ./fulls")
+                    .assert_ok();
+            }
+        });
+        let failures: Vec<_> = (0..8)
+            .filter_map(|step| migrate(&scene, step).err())
+            .collect();
+        is_over.store(true, Ordering::Relaxed);
+        assert_eq!(failures, [""; 0]);
+    });
+    assert_eq!(
+        scene.sql("SELECT sum(deadlocks) FROM pg_stat_database"),
+        "0"
+    );
+}
+
+#[tokio::test]
+async fn a_follower_keeps_the_timeout_of_the_server_and_gives_way_to_a_copy() {
+    let options = Options::default().set("wal_sender_timeout", "5s");
+    let scene = Scene::with(options, "CREATE TABLE orders (id int PRIMARY KEY)");
+    let follower = scene.follow().await;
+    scene
+        .server
+        .psql("postgres", "CREATE DATABASE copy TEMPLATE shop");
+    scene.wait_for_log().await;
+    // A WAL sender that waits for a frozen follower also holds up the server's shutdown.
+    follower.freeze(true);
+    let has_ended = || scene.server.log().contains("due to replication timeout");
+    let frozen_at = scene.now();
+    eventually("the WAL sender ends", || async {
+        has_ended().then_some(())
+    })
+    .await;
+    assert!(scene.now() < frozen_at.plus(holdfast_types::Millis(60_000)));
+}
+
+#[tokio::test]
+async fn a_followed_database_can_be_dropped() {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let follower = scene.follow().await;
+    // Stop it between two rounds, so that the statement cannot fall into one.
+    let rests = "SELECT count(*) FROM pg_locks WHERE locktype = 'object' AND classid = 'pg_database'::regclass
+        AND pid IN (SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction' AND query LIKE '%get_object_address%')";
+    eventually("the follower rests", || async {
+        follower.freeze(true);
+        let is_resting = scene.sql(rests) == "1";
+        follower.freeze(is_resting);
+        is_resting.then_some(())
+    })
+    .await;
+    std::thread::scope(|threads| {
+        let dropping = threads.spawn(|| scene.server.try_psql("postgres", "DROP DATABASE shop"));
+        let waits = || {
+            scene.server.psql(
+                "postgres",
+                "SELECT count(*) FROM pg_locks WHERE NOT granted",
+            ) == "1"
+        };
+        while !waits() && !dropping.is_finished() {}
+        follower.freeze(false);
+        dropping.join().expect("no panic").expect("dropped");
+    });
+    let slots = "SELECT count(*) FROM pg_replication_slots";
+    assert_eq!(scene.server.psql("postgres", slots), "0");
+}
