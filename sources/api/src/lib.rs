@@ -1,5 +1,5 @@
 //! What Holdfast asks of a database it protects: the [`Source`] trait and its capabilities. The
-//! conformance suite for implementations is in `sources/api/testing/`.
+//! conformance suite for implementations is in `tests/support/source/`.
 //!
 //! A [`Source`] value is a client of **one member**. Any worker in the member's locality can make
 //! one at any time; nothing that matters lives in it, so that a worker may die and another take
