@@ -6,7 +6,7 @@ use holdfast_types::Fault;
 
 use crate::args::CollectionArg;
 use crate::context::{AccessMode, Context};
-use crate::local::LocalCluster;
+use crate::local_cluster::LocalCluster;
 
 /// The cluster, or this process.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ mod demo;
 mod exit;
 mod follow;
 mod keys;
-mod local;
+mod local_cluster;
 mod one_shot;
 mod output;
 mod password;

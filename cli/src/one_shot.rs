@@ -2,14 +2,14 @@
 //! process. The state outlives the process, so the same command resumes where a killed one stopped.
 
 use holdfast_client::v1;
-use holdfast_postgres::catalog::databases;
-use holdfast_postgres::dsn::Dsn;
-use holdfast_postgres::session::{Purpose, Session, is_password_missing};
+use holdfast_postgres::schema::system_catalog::databases;
+use holdfast_postgres::server::dsn::Dsn;
+use holdfast_postgres::server::session::{Purpose, Session, is_password_missing};
 use holdfast_types::{ErrorCode, Fault, MemberName};
 
 use crate::args::{MemberAddress, OneShotArgs, RawAddress};
 use crate::context::Context;
-use crate::local::{KEY_FILE, LocalCluster, LocalOptions, StateDirectory};
+use crate::local_cluster::{KEY_FILE, LocalCluster, LocalOptions, StateDirectory};
 use crate::password;
 use crate::roles;
 use crate::server_address::{MAINTENANCE, ProcessEnvironment, ServerAddress, resolve};

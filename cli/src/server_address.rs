@@ -12,9 +12,11 @@ pub(crate) use environment::TestEnvironment;
 pub(crate) use environment::{Environment, ProcessEnvironment};
 pub(crate) use server_list::ServerList;
 
-use holdfast_postgres::dsn::Dsn;
-use holdfast_postgres::dsn::connection_string::{self, Settings};
-use holdfast_postgres::dsn::keywords::{self, KEYWORDS, UsedBy};
+use holdfast_postgres::server::dsn::Dsn;
+use holdfast_postgres::server::dsn::connection_string;
+use holdfast_postgres::server::dsn::connection_string::Settings;
+use holdfast_postgres::server::dsn::keywords;
+use holdfast_postgres::server::dsn::keywords::{KEYWORDS, UsedBy};
 use holdfast_types::{ErrorCode, Fault, Secret, SourceKind};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,8 +3,8 @@
 
 use holdfast_client::ControlApi;
 use holdfast_env::Env;
-use holdfast_postgres::dsn::{Dsn, Host};
-use holdfast_postgres::session::Session;
+use holdfast_postgres::server::dsn::{Dsn, Host};
+use holdfast_postgres::server::session::Session;
 use holdfast_types::{Digest, Fault, SourceName};
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Formats this process's command line for display: without secrets, and quoted for the shell.
 
 use holdfast_collection::CollectionUri;
-use holdfast_postgres::dsn::connection_string;
+use holdfast_postgres::server::dsn::connection_string;
 use std::io::{Write, stderr};
 
 use crate::server_address::is_server_address;

@@ -8,7 +8,7 @@ mod backups;
 mod check;
 mod cluster;
 mod connection;
-mod followed;
+mod follow_job;
 mod health;
 mod hold;
 mod job;
@@ -16,10 +16,10 @@ mod job;
 mod json_tests;
 mod keys;
 mod notify;
-mod restored;
+mod restored_objects;
 mod schedule;
 mod source;
-mod stored;
+mod stored_backup;
 mod user;
 
 use holdfast_types::AsOf;
@@ -38,7 +38,7 @@ pub(crate) use keys::KeysView;
 pub(crate) use notify::channels_text;
 pub(crate) use schedule::{ControlledScheduleView, ScheduleView, SchedulesView};
 pub(crate) use source::{SourceView, SourcesView};
-pub(crate) use stored::StoredView;
+pub(crate) use stored_backup::StoredView;
 pub(crate) use user::UsersView;
 
 /// Converts an empty string to `None`.

@@ -21,7 +21,7 @@ pub(crate) mod effect_runner;
 pub(crate) mod expirer;
 pub(crate) mod expiry_clock;
 pub(crate) mod finisher;
-pub(crate) mod hold_keeper;
+mod hold_keeper;
 pub(crate) mod hold_watch;
 pub(crate) mod key_watch;
 pub(crate) mod leader;

@@ -18,10 +18,10 @@ use crate::actors::committer::Committer;
 use crate::hold_statuses::HoldStatuses;
 use crate::notes::Notes;
 use crate::plan::{Score, may_run};
-use crate::questions::Questions;
 use crate::sessions::Sessions;
 use crate::spec_cache::SpecCache;
 use crate::worker_backoffs::WorkerBackoffs;
+use crate::worker_requests::outstanding::Questions;
 
 /// A worker's response to a request to release a hold.
 pub(crate) type HoldOutcome = Result<(), holdfast_types::Fault>;

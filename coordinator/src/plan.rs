@@ -1,10 +1,10 @@
 //! Task planning: pure functions from the ready tasks and the available workers to a list of
 //! leases. The dispatcher proposes the result. Nothing here reads a clock or holds state.
 
-mod assign;
+pub(crate) mod assign;
 mod locality;
 mod score;
-mod spread;
+pub(crate) mod spread;
 
 pub use assign::{Assignment, JobDemand, TaskDemand, WorkerFailures, WorkerView, assign};
 pub use locality::may_run;

@@ -4,9 +4,9 @@
 //! this cluster's encrypted chains contain, so no key is needed.
 
 mod decide;
-mod forecast;
+pub(crate) mod forecast;
 mod rule;
-mod scheduled;
+mod schedules;
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::{CollectionStore, UnfinishedLayer};
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use self::decide::{ChainFacts, Decision, decide, limit};
 pub(crate) use self::forecast::{Forecast, ListedChain, forecast};
 use self::rule::Rule;
-pub(crate) use self::scheduled::{ExpiryOutcome, due_expiries};
+pub(crate) use self::schedules::{ExpiryOutcome, due_expiries};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;

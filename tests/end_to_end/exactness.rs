@@ -12,8 +12,8 @@ mod follow_gaps;
 mod follow_limits;
 mod follow_scene;
 mod follow_slots;
+mod injection;
 mod stories;
-mod trouble;
 mod truth;
 // Reuse the writers of the in-process exactness tests.
 #[path = "../../sources/postgres/tests/postgres/exactness/workload.rs"]

@@ -3,5 +3,5 @@
 mod certs;
 mod cluster_key;
 mod endpoints;
-mod fronts;
+mod front_ends;
 mod paths;

@@ -7,21 +7,20 @@
 mod authority;
 mod errors;
 mod files;
-mod fronts;
+mod front_ends;
 mod info;
 mod net;
-mod own;
+mod own_authority;
 mod pem_file;
 mod settings;
 mod socket;
-
 #[cfg(test)]
 mod tests;
 
 pub use authority::authority_of;
-pub use fronts::{client_identity, presented_authority};
+pub use front_ends::{client_identity, presented_authority};
 pub use info::CertificateInfo;
-pub use own::{NewCertificate, OwnAuthority};
+pub use own_authority::{NewCertificate, OwnAuthority};
 
 use holdfast_env::{Env, Net, PlaintextPolicy};
 use holdfast_types::{Fault, Timestamp};

@@ -1,7 +1,7 @@
 //! Members on the command line.
 
 use holdfast_client::v1;
-use holdfast_postgres::dsn::connection_string;
+use holdfast_postgres::server::dsn::connection_string;
 use holdfast_types::{ErrorCode, Fault, Locality, MemberName, Secret};
 use std::fmt;
 
@@ -193,7 +193,7 @@ fn mvcc(address: &str) -> Result<ServerAddress, Fault> {
 mod tests {
     use super::*;
     use crate::server_address::TestEnvironment;
-    use holdfast_postgres::dsn::Dsn;
+    use holdfast_postgres::server::dsn::Dsn;
 
     fn member(text: &str) -> Result<MemberAddress, Fault> {
         RawAddress(text.to_owned()).member(None, &TestEnvironment::default())

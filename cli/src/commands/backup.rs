@@ -4,7 +4,7 @@ mod following;
 mod restore_line;
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres::hold::PREFIX;
+use holdfast_postgres::log::hold::PREFIX;
 use holdfast_types::{ErrorCode, Fault, JobState};
 
 use self::restore_line::RestoreLine;
@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{follow_to_end, report_stored, state_of};
 use crate::keys;
-use crate::local::LocalCluster;
+use crate::local_cluster::LocalCluster;
 use crate::one_shot::{OneShot, OpenServer, read_server};
 use crate::server_address::{MAINTENANCE, ServerAddress, is_server_address};
 use crate::typed_line;

@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{follow_to_end, report};
 use crate::keys;
-use crate::local::{LocalCluster, LocalOptions, StateDirectory};
+use crate::local_cluster::{LocalCluster, LocalOptions, StateDirectory};
 use crate::one_shot::{OneShot, read_server};
 use crate::server_address::{ServerAddress, is_server_address};
 use crate::server_identity::LOCAL_SOURCE;

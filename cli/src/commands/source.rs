@@ -1,7 +1,7 @@
 //! `holdfast source`.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres::dsn::Dsn;
+use holdfast_postgres::server::dsn::Dsn;
 use holdfast_types::Fault;
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 //! answers and matches `target_session_attrs`.
 
 use holdfast_env::Env;
-use holdfast_postgres::session::{Purpose, Session};
+use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_types::{ErrorCode, Fault};
 
 use super::{MAINTENANCE, ServerAddress, invalid};

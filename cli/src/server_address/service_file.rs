@@ -1,7 +1,7 @@
 //! Service files, which contain named sets of connection settings.
 
-use holdfast_postgres::dsn::connection_string::Settings;
-use holdfast_postgres::dsn::keywords;
+use holdfast_postgres::server::dsn::connection_string::Settings;
+use holdfast_postgres::server::dsn::keywords;
 use holdfast_types::{ErrorCode, Fault};
 use std::io::ErrorKind;
 

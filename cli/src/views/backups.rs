@@ -5,7 +5,7 @@ use holdfast_types::ByteCount;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-use super::followed::windows_text;
+use super::follow_job::windows_text;
 use crate::output::Table;
 
 /// What becomes of a chain.

@@ -5,10 +5,10 @@ use holdfast_types::{ByteCount, NEXT_STEP};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
-use super::followed::followed_text;
+use super::follow_job::followed_text;
 use super::hold::standings_table;
-use super::restored;
-use super::stored::StoredView;
+use super::restored_objects;
+use super::stored_backup::StoredView;
 use super::{readable, seconds, sheet};
 use crate::output::Table;
 
@@ -186,7 +186,7 @@ impl JobView {
             None if self.job.kind == "RESTORE" && self.job.state == "succeeded" => {
                 let (names, total) = (&self.job.restored, self.job.restored_total);
                 let as_of = &self.job.as_of;
-                restored::text(names, total, self.job.rows, as_of, &Zone::of_machine())
+                restored_objects::text(names, total, self.job.rows, as_of, &Zone::of_machine())
             }
             None => String::new(),
         };

@@ -11,7 +11,7 @@ use holdfast_types::{
 use std::sync::Arc;
 use std::time::Duration;
 
-mod former;
+mod former_servers;
 
 use super::effect_runner::{EffectError, EffectHandler};
 use crate::core::Core;
@@ -83,7 +83,7 @@ impl EffectHandler for HoldKeeper {
 async fn carry_out(core: &Core, term: &LeaderTerm, key: MemberHold) -> Result<(), EffectError> {
     let advance = match key.change.clone() {
         HoldChange::ReleaseAt(address) => {
-            return former::release(core, term, key, address).await;
+            return former_servers::release(core, term, key, address).await;
         }
         HoldChange::Release => None,
         HoldChange::Advance(layer, to) => Some((layer, to)),

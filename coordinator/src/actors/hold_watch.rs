@@ -25,10 +25,10 @@ use std::time::Duration;
 
 use super::finisher::fail_job;
 use crate::api::is_foreign;
-use crate::asking::ask_member;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::schedule::ends_chain;
+use crate::worker_requests::ask_member;
 
 /// The maximum number of concurrent checks. It is below one worker's limit, which leaves capacity
 /// for users' checks.

@@ -13,8 +13,8 @@ use super::slot_holders::{holder_of, name_holders};
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::location::for_worker;
-use crate::member_checks::{look_at_all, no_leader};
 use crate::submit::{read_target, restore_spec, whole_chain_spec};
+use crate::worker_requests::member_checks::{look_at_all, no_leader};
 
 /// Checks the members of a source. Runs only on the leader.
 pub(super) async fn check_source(

@@ -9,11 +9,11 @@ use holdfast_types::{
 };
 use std::time::Duration;
 
-use crate::asking::no_worker;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::location::Collection;
 use crate::replica::unexpected;
+use crate::worker_requests::no_worker;
 
 /// The maximum length of a stored URI.
 const MAX_URI: usize = 32 << 10;

@@ -10,8 +10,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::forwarding::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::job_filter::JobFilter;
-use super::passing::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::{
     check, cluster, collections, connections, holds, keys, protection, residency, users, watch,
 };

@@ -6,7 +6,7 @@ use holdfast_ledger::{
 use holdfast_proto::{fault_to_wire, v1};
 use holdfast_types::{JobKind, JobSpec, JobState, Millis, RestoreSpec, Target, Timestamp};
 
-use super::followed::{followed, following_status};
+use super::follow_view::{followed, following_status};
 use super::job_waits::{WAITING_FOR, job_waits, stuck_tasks, waiting_lines};
 use super::view_context::ViewContext;
 use crate::notes::Rate;

@@ -8,7 +8,7 @@ use holdfast_proto::v1;
 use holdfast_types::{Fault, Hlc, MemberName, RelationId, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::followed::gap_view;
+use super::follow_view::gap_view;
 
 /// The number of databases that are listed at once.
 const AT_ONCE: usize = 8;

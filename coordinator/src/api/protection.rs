@@ -7,7 +7,7 @@ use holdfast_proto::v1;
 use holdfast_types::{Hlc, JobId, JobSpec, JobState, SourceName, Timestamp};
 use std::collections::BTreeMap;
 
-use super::followed::followed;
+use super::follow_view::followed;
 use crate::location::shown;
 use crate::submit;
 

@@ -4,7 +4,7 @@ use holdfast_proto::v1;
 use holdfast_types::Fault;
 
 use super::coordinator::Coordinator;
-use super::passing::CHECK_TIMEOUT;
+use super::forwarding::CHECK_TIMEOUT;
 use crate::access::call;
 use crate::submit;
 

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tonic::Streaming;
 
 use super::Coordinator;
-use super::passing::ANSWER_TIMEOUT;
+use super::forwarding::ANSWER_TIMEOUT;
 
 /// The minimum interval between views, which limits a watch to ten per second.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);

@@ -5,13 +5,12 @@ pub(crate) mod expression;
 pub(crate) mod options;
 mod parser;
 mod print;
-mod token;
-pub(crate) mod words;
-
 #[cfg(test)]
-mod generated;
+mod property_tests;
 #[cfg(test)]
 mod tests;
+mod token;
+pub(crate) mod words;
 
 pub(crate) use parser::{parse, placeholders};
 pub(crate) use print::{Secrets, StatementDisplay};

@@ -1,7 +1,7 @@
 //! Audits restores of the log-based source, at the ends of layers and at instants inside them.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres::layout::Lsn;
+use holdfast_postgres::server::layout::Lsn;
 use holdfast_types::{ErrorCode, Fault, Hlc};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! The catalog file of a model member's layer.
 
 use bytes::Bytes;
-use holdfast_postgres::changes::ChangePosition;
-use holdfast_postgres::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::log::changes::ChangePosition;
+use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
 use holdfast_types::{ErrorCode, Fault, MemberEnd, Relation, RelationId, TableName, Timestamp};
 use holdfast_types::{Hlc, Position};
 use serde::de::DeserializeOwned;

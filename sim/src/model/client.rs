@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::Env;
 use holdfast_mvcc::MvccFactory;
-use holdfast_postgres::layout::{Layout, Oid};
+use holdfast_postgres::server::layout::{Layout, Oid};
 use holdfast_source::{
     HoldStatus, LayerReader, LayerWriter, LoadProgress, LogFollower, LoggedBackup, LoggedFollow,
     LoggedRelation, LoggedRestore, LoggedSource, Source, SourceFactory,
@@ -120,7 +120,7 @@ impl ModelClient {
     pub(super) fn verify(
         &self,
         backup: &LoggedBackup,
-        start: holdfast_postgres::layout::Lsn,
+        start: holdfast_postgres::server::layout::Lsn,
     ) -> Result<(), Fault> {
         let hold = backup.hold;
         match self.server.slot(hold) {
@@ -143,7 +143,7 @@ impl ModelClient {
 
     fn settling(
         &self,
-        start: holdfast_postgres::layout::Lsn,
+        start: holdfast_postgres::server::layout::Lsn,
         continues: bool,
     ) -> Result<LoggedRelation, Fault> {
         let definition = encode(&DatabasePlan { start, continues })?;
@@ -288,7 +288,7 @@ impl LoggedSource for ModelClient {
         if let Position::Lsn(to) = to {
             // `to` is the layer's last position. The next window starts one position later.
             self.server
-                .confirm(hold, holdfast_postgres::layout::Lsn(to.lsn + 1));
+                .confirm(hold, holdfast_postgres::server::layout::Lsn(to.lsn + 1));
         }
         Ok(())
     }

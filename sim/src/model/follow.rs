@@ -6,7 +6,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
-use holdfast_postgres::layout::{Lsn, Oid};
+use holdfast_postgres::server::layout::{Lsn, Oid};
 use holdfast_source::{LayerReader, LogFollower, LogReader, LogRound, LogSink, LoggedFollow};
 use holdfast_types::{ErrorCode, Fault, HoldId, Position, SegmentId};
 use std::collections::BTreeMap;

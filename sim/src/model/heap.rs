@@ -1,7 +1,7 @@
 //! A table's rows, stored in pages.
 
-use holdfast_postgres::layout::{Column, FileNode, Layout};
-use holdfast_postgres::tuple::Tuple;
+use holdfast_postgres::server::layout::{Column, FileNode, Layout};
+use holdfast_postgres::server::tuple::Tuple;
 use holdfast_types::Fault;
 use rand::RngExt;
 use rand::rngs::StdRng;

@@ -1,7 +1,7 @@
 //! The model's log: transactions, their writes, and the events that a slot decodes from them.
 
-use holdfast_postgres::changes::{ChangePosition, Event, RowChange, Transaction, Truncation};
-use holdfast_postgres::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::log::changes::{ChangePosition, Event, RowChange, Transaction, Truncation};
+use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
 use holdfast_types::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

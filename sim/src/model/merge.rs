@@ -2,10 +2,12 @@
 //! applied only up to a commit inside it.
 
 use futures::StreamExt;
-use holdfast_postgres::changes::{Event, Truncation};
-use holdfast_postgres::fold::{ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, Version};
-use holdfast_postgres::layout::{Layout, Lsn, Oid};
-use holdfast_postgres::member::rows::{read_final_row, read_version_row, relation_range};
+use holdfast_postgres::layer::rows::{read_final_row, read_version_row, relation_range};
+use holdfast_postgres::log::changes::{Event, Truncation};
+use holdfast_postgres::log::fold::{
+    ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, Version,
+};
+use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Target};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! The model's rows and tables, in the types of production code.
 
-use holdfast_postgres::key::Key;
-use holdfast_postgres::layout::{Column, FileNode, Handling, Layout, Oid, WholeReason};
-use holdfast_postgres::tuple::{Field, Tuple};
+use holdfast_postgres::log::key::Key;
+use holdfast_postgres::server::layout::{Column, FileNode, Handling, Layout, Oid, WholeReason};
+use holdfast_postgres::server::tuple::{Field, Tuple};
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 

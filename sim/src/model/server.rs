@@ -2,9 +2,9 @@
 
 mod state;
 
-use holdfast_postgres::changes::Event;
-use holdfast_postgres::layout::{FileNode, Layout, Lsn, Oid};
-use holdfast_postgres::tuple::Tuple;
+use holdfast_postgres::log::changes::Event;
+use holdfast_postgres::server::layout::{FileNode, Layout, Lsn, Oid};
+use holdfast_postgres::server::tuple::Tuple;
 use holdfast_types::{ErrorCode, Fault, HoldId, JobId, Timestamp};
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};

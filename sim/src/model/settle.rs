@@ -2,12 +2,12 @@
 //! up to it with production code, and reads the data that only this snapshot has.
 
 use bytes::Bytes;
-use holdfast_postgres::changes::{ChangePosition, Event};
-use holdfast_postgres::fixup::{SnapshotRelation, replaced};
-use holdfast_postgres::fold::{Fold, History, KeepVersions, NetChanges, Op, Sorter, Version};
-use holdfast_postgres::layout::{Layout, Lsn, Oid};
-use holdfast_postgres::member::rows::{final_row, version_row};
-use holdfast_postgres::tuple::Tuple;
+use holdfast_postgres::backup::settle::fixup::{SnapshotRelation, replaced};
+use holdfast_postgres::layer::rows::{final_row, version_row};
+use holdfast_postgres::log::changes::{ChangePosition, Event};
+use holdfast_postgres::log::fold::{Fold, History, KeepVersions, NetChanges, Op, Sorter, Version};
+use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::tuple::Tuple;
 use holdfast_source::{LayerWriter, LoggedBackup, Row};
 use holdfast_types::{
     ByteCount, ErrorCode, Fault, Relation, SettledDatabase, TableName, Timestamp,

@@ -1,7 +1,7 @@
 //! The workload of a model server: transfers that leave large values unchanged, key changes,
 //! inserts, deletes, truncations and rewrites.
 
-use holdfast_postgres::layout::Oid;
+use holdfast_postgres::server::layout::Oid;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;

@@ -4,8 +4,8 @@ use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, MemberLimits, MemberRecord, Secret};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::dsn::Dsn;
-use crate::member::{Limits, PostgresMember, ScratchDirs};
+use crate::backup::{Limits, PostgresMember, ScratchDirs};
+use crate::server::dsn::Dsn;
 
 /// The maximum number of cached clients. The least recently used is evicted first, but tasks that
 /// hold it can still use it.

@@ -1,60 +1,350 @@
-//! Loads a backup into a server. The destination is either a hidden database that is renamed at the
-//! end, or hidden schemas in an existing database whose tables are moved at the end.
+//! Restores a member's layers. Its modules are the steps:
 //!
-//! Every step records a mark in the same transaction as its effect ([`Marks`]). After a crash, a
-//! restore therefore resumes without repeating anything. Its objects can be discarded at any time.
+//! 1. `select` finds the databases, the point and each relation's rows in the layers.
+//! 2. `plan` decides the outcome for each object.
+//! 3. `begin` creates the objects, in a hidden database or in hidden schemas of an existing one.
+//! 4. `load` sends the rows, each part exactly once.
+//! 5. `finish` verifies them, builds the rest and makes everything visible. Or `discard` drops it.
+//!
+//! `destination` is the server side that all steps share.
+//!
+//! A relation's span bounds are first a byte 0 with the index of a base object (u32 BE), and then a
+//! byte 1 with the index of a part of the changed rows (u32 BE).
+//!
+//! # Crash consistency
+//! The job's id alone identifies everything that was created, and every part records a mark in its
+//! own transaction. Any worker can therefore continue or discard what another one left.
 
-mod checks;
-mod database;
-mod duplicates;
-mod in_place;
-mod indexes;
+mod begin;
+mod discard;
+
+mod destination;
+mod finish;
 mod load;
-mod load_together;
-mod make;
-mod marks;
-mod matviews;
-mod name;
-mod owners;
 mod plan;
-mod pool;
-mod progress;
-mod publish;
-mod refused;
-mod rejected_rows;
-mod schema_editor;
-mod staging;
-mod statistics;
-mod target;
-mod test_database;
-mod text_values;
-mod timescale;
-mod together;
-mod vacant;
-mod work_database;
+mod reporter;
+mod select;
 
-pub use database::DatabaseRestore;
-pub use indexes::IndexLimits;
-pub use load::{LoadOutcome, LoadTarget, RowBlock, load_noted};
-pub(crate) use load::{prefer_fast_compression, verify_noted};
-pub(crate) use load_together::{TableRows, load_together};
-pub use marks::Marks;
-pub use matviews::MaterializedView;
-pub(crate) use name::HIDDEN;
-pub use name::RestoreName;
+use holdfast_env::Env;
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{ErrorCode, Fault, JobId};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::layer::scratch_dirs::ScratchDirs;
+use crate::server::dsn::Dsn;
+use crate::server::layout::{Layout, Oid};
+use crate::server::session::Session;
+use reporter::RestoreReporter;
+use select::relation_changes::RelationChanges;
+use select::{SelectedDatabase, SelectedRelation, Selection, TargetDatabase, broken};
+
+pub use finish::indexes::IndexLimits;
+
+pub use destination::Target;
+pub use destination::database::DatabaseRestore;
+pub(crate) use destination::fallbacks::is_rejection;
+pub use destination::marks::Marks;
+pub(crate) use finish::publish::REPLACED;
+pub use load::copy::{LoadOutcome, LoadTarget, RowBlock, load_noted};
+pub(crate) use load::copy::{prefer_fast_compression, verify_noted};
+pub(crate) use load::group_copy::{TableRows, load_together};
+pub use load::large_object_writer::load_large_objects;
+pub(crate) use load::rejected_rows::{RowDifferences, is_check_violation};
 pub use plan::{
     Finding, Level, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,
     spare_missing_roles,
 };
-pub(crate) use plan::{
-    MISSING_ROLE, listed, may_create_databases, overrule, plan_globals, usable_tablespaces,
+pub(crate) use plan::{listed, may_create_databases, usable_tablespaces};
+
+pub use destination::name::RestoreName;
+pub(crate) use destination::pool::run_on_sessions;
+pub use destination::progress::RestoreProgress;
+pub(crate) use destination::schema_editor::exists;
+pub use destination::staging::{StagedTable, TableRestore};
+pub(crate) use destination::test_database::mark_in;
+
+/// The number of restores whose catalogs are cached in memory.
+const KEPT_SELECTIONS: usize = 2;
+
+/// The number of idle relations whose changed rows stay cached on disk for their next span.
+const KEPT_RELATIONS: usize = 4;
+
+/// The number of sessions that build indexes, and their total server memory in MiB.
+const INDEX_LIMITS: IndexLimits = IndexLimits {
+    sessions: 4,
+    memory: 1024,
 };
-pub(crate) use pool::run_on_sessions;
-pub use progress::RestoreProgress;
-pub(crate) use publish::REPLACED;
-pub(crate) use refused::is_rejection;
-pub(crate) use rejected_rows::{RowDifferences, is_check_violation};
-pub(crate) use schema_editor::exists;
-pub use staging::{StagedTable, TableRestore};
-pub use target::Target;
-pub(crate) use test_database::mark_in;
+
+/// A job, the index of a database in it, and a relation.
+type RelationKey = (JobId, u32, Oid);
+
+/// A relation's changes, read once.
+type CachedChanges = Arc<tokio::sync::OnceCell<Arc<RelationChanges>>>;
+
+/// Restores layers onto one server.
+#[derive(Debug)]
+pub struct Restorer {
+    target: Target,
+    tools: Option<String>,
+    /// Limits the number of loads that send rows at once.
+    streams: Semaphore,
+    /// The cached selections, most recent last.
+    selections: Mutex<Vec<(JobId, Arc<Selection>)>>,
+    /// The cached changes, most recent last.
+    changed: Mutex<Vec<(RelationKey, CachedChanges)>>,
+    scratch_dirs: Arc<ScratchDirs>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The destination of one database's contents.
+#[derive(Debug)]
+enum Destination {
+    New(DatabaseRestore),
+    Existing(TableRestore),
+}
+
+impl Destination {
+    fn marks(&self) -> &Marks {
+        match self {
+            Self::New(database) => database.marks(),
+            Self::Existing(tables) => tables.marks(),
+        }
+    }
+
+    async fn session(&self) -> Result<Session, Fault> {
+        match self {
+            Self::New(database) => database.session().await,
+            Self::Existing(tables) => tables.session().await,
+        }
+    }
+
+    async fn data_session(&self) -> Result<Session, Fault> {
+        match self {
+            Self::New(database) => database.data_session().await,
+            Self::Existing(tables) => tables.data_session().await,
+        }
+    }
+
+    /// Keeps a session that wrote no rows for a later phase, unless an application uses its
+    /// database.
+    fn pass_on(&self, session: Session) {
+        if let Self::New(database) = self {
+            database.pass_on(session);
+        }
+    }
+
+    async fn put_checks_off(&self, load: &str) -> Result<bool, Fault> {
+        match self {
+            Self::New(database) => database.put_checks_off(load).await,
+            Self::Existing(tables) => tables.put_checks_off(load).await,
+        }
+    }
+
+    fn load_target(
+        &self,
+        selected: &SelectedDatabase,
+        layout: &Layout,
+    ) -> Result<LoadTarget, Fault> {
+        let catalog = &selected.newest()?.catalog;
+        let target = match self {
+            Self::New(_) => LoadTarget::of(layout, &catalog.facts),
+            Self::Existing(tables) => tables
+                .load_target(layout)
+                .ok_or_else(|| broken("a table that is not restored"))?,
+        };
+        Ok(LoadTarget {
+            search_path: catalog.running_path(layout.oid),
+            ..target
+        })
+    }
+}
+
+impl Restorer {
+    /// Creates a restorer for the server in `dsn`, whose database is used for maintenance. Files go
+    /// into `scratch_dirs`.
+    #[must_use]
+    pub fn new(env: Env, dsn: Dsn, scratch_dirs: Arc<ScratchDirs>) -> Self {
+        Self {
+            target: Target::new(env, dsn),
+            tools: None,
+            streams: Semaphore::new(Semaphore::MAX_PERMITS),
+            selections: Mutex::default(),
+            changed: Mutex::default(),
+            scratch_dirs,
+        }
+    }
+
+    /// Sets a directory to search first for PostgreSQL's client programs.
+    #[must_use]
+    pub fn with_tools(mut self, directory: Option<String>) -> Self {
+        self.tools = directory;
+        self
+    }
+
+    /// Sets the number of connections that send rows at once.
+    #[must_use]
+    pub fn with_streams(mut self, streams: usize) -> Self {
+        self.streams = Semaphore::new(streams.clamp(1, Semaphore::MAX_PERMITS));
+        self
+    }
+
+    fn env(&self) -> &Env {
+        self.target.env()
+    }
+
+    /// Waits for a free stream to the server.
+    async fn stream(&self) -> Result<SemaphorePermit<'_>, Fault> {
+        let permit = self.streams.acquire().await;
+        permit.map_err(|_| Fault::new(ErrorCode::Internal, "the restorer was closed"))
+    }
+
+    /// Returns the restore's selection from its layers, which is read once and cached.
+    async fn selection(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Arc<Selection>, Fault> {
+        let known = |kept: &Vec<(JobId, Arc<Selection>)>| {
+            let found = kept.iter().find(|(job, _)| *job == restore.job);
+            found.map(|(_, selection)| Arc::clone(selection))
+        };
+        if let Some(selection) = known(&lock(&self.selections)) {
+            return Ok(selection);
+        }
+        let selection = Selection::read(restore, layer_reader, &self.scratch_dirs);
+        let selection = Arc::new(Box::pin(selection).await?);
+        let mut kept = lock(&self.selections);
+        kept.retain(|(job, _)| *job != restore.job);
+        if kept.len() >= KEPT_SELECTIONS {
+            kept.remove(0);
+        }
+        kept.push((restore.job, Arc::clone(&selection)));
+        Ok(selection)
+    }
+
+    async fn destination(
+        &self,
+        restore: &LoggedRestore,
+        selected: &SelectedDatabase,
+    ) -> Result<Destination, Fault> {
+        self.destination_with_session(restore, selected, None).await
+    }
+
+    /// Like [`destination`](Self::destination), for a caller that may have a maintenance session.
+    async fn destination_with_session(
+        &self,
+        restore: &LoggedRestore,
+        selected: &SelectedDatabase,
+        maintenance: Option<&Session>,
+    ) -> Result<Destination, Fault> {
+        let hidden = RestoreName::new(restore.job, selected.number);
+        let facts = selected.newest()?.catalog.facts.clone();
+        let (target, name) = (self.target.clone(), selected.name.as_str());
+        if let Some(mark) = restore.job_options.scratch {
+            let hidden = RestoreName::of_test(restore.job, selected.number, mark);
+            let new = DatabaseRestore::new(target, &hidden, facts, name);
+            return Ok(Destination::New(new));
+        }
+        Ok(match &selected.into {
+            TargetDatabase::New(_) => {
+                let new = DatabaseRestore::new(target, &hidden, facts, name);
+                if self.is_in_place(restore, selected, maintenance).await? {
+                    return Ok(Destination::New(new.in_place()));
+                }
+                Destination::New(match begin::spare_name(restore, name) {
+                    Some(spare) => new.or_named(spare),
+                    None => new,
+                })
+            }
+            TargetDatabase::Existing(tables) => {
+                let make = || {
+                    let (tables, options) = (tables.clone(), restore.options);
+                    TableRestore::new(target, hidden, facts, name, tables, options)
+                };
+                Destination::Existing(selected.existing.get_or_init(make).clone())
+            }
+        })
+    }
+
+    /// Returns a relation's changed rows, which are read once for all its spans. Returns `None` if
+    /// nothing can have changed.
+    async fn changed(
+        &self,
+        job: JobId,
+        selected: &SelectedDatabase,
+        relation: &SelectedRelation,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Option<Arc<RelationChanges>>, Fault> {
+        if !selected.has_changes(relation) {
+            return Ok(None);
+        }
+        let key = (job, selected.number, relation.layout.oid);
+        let cell = {
+            let mut kept = lock(&self.changed);
+            let place = kept.iter().position(|(of, _)| *of == key);
+            let cell = place.map_or_else(CachedChanges::default, |place| kept.remove(place).1);
+            forget_idle(&mut kept);
+            kept.push((key, Arc::clone(&cell)));
+            cell
+        };
+        let changed = cell.get_or_try_init(|| async {
+            let scratch = self.scratch_dirs.take().await?;
+            let changed = RelationChanges::read(&scratch, selected, relation, layer_reader).await?;
+            Ok::<_, Fault>(Arc::new(changed))
+        });
+        changed.await.map(|changed| Some(Arc::clone(changed)))
+    }
+
+    /// Drops a job's cached data.
+    fn forget(&self, job: JobId) {
+        lock(&self.selections).retain(|(of, _)| *of != job);
+        lock(&self.changed).retain(|((of, ..), _)| *of != job);
+    }
+}
+
+/// Evicts idle entries except the most recent ones. Entries in use count as most recent, because
+/// many small tables may pass between two spans of a large table.
+fn forget_idle(kept: &mut Vec<(RelationKey, CachedChanges)>) {
+    let (used, mut idle): (Vec<_>, Vec<_>) =
+        kept.drain(..).partition(|(_, changed)| is_used(changed));
+    let surplus = idle.len().saturating_sub(KEPT_RELATIONS);
+    kept.extend(idle.drain(surplus..).chain(used));
+}
+
+/// Whether a span is reading or building this entry.
+fn is_used(kept: &CachedChanges) -> bool {
+    let is_read = |changed: &Arc<RelationChanges>| Arc::strong_count(changed) > 1;
+    Arc::strong_count(kept) > 1 || kept.get().is_some_and(is_read)
+}
+
+/// The row sums of each relation, from the notes of its parts.
+type Sums = BTreeMap<Oid, holdfast_types::RowSum>;
+
+#[cfg(test)]
+mod tests {
+    use super::{CachedChanges, JobId, KEPT_RELATIONS, Oid, RelationKey, forget_idle};
+    use std::sync::Arc;
+
+    #[test]
+    fn what_a_span_reads_outlasts_many_small_tables() {
+        let large = CachedChanges::default();
+        let place = |relation| -> RelationKey { (JobId(1), 0, Oid(relation)) };
+        let mut kept = vec![(place(0), Arc::clone(&large))];
+        for small in 1..20 {
+            forget_idle(&mut kept);
+            kept.push((place(small), CachedChanges::default()));
+        }
+        assert!(kept.iter().any(|((.., relation), _)| *relation == Oid(0)));
+        // The large table's next span may come a little later.
+        drop(large);
+        forget_idle(&mut kept);
+        let relations: Vec<u32> = kept.iter().map(|((.., relation), _)| relation.0).collect();
+        assert_eq!(relations, [17, 18, 0, 19]);
+        assert_eq!(relations.len(), KEPT_RELATIONS);
+    }
+}

@@ -1,31 +1,36 @@
-//! Schemas. PostgreSQL's pg_dump dumps them under the final snapshot. This module parses the dump
-//! into steps, which run over our own sessions.
+//! What a database has besides its rows: definitions, globals, sequences and large objects. pg_dump
+//! dumps the definitions, and this module turns its archive into steps for our own sessions.
 
-mod archive;
+pub(crate) mod coverage;
+pub mod definition_marks;
 mod dependents;
-mod dump;
-mod dump_exclusions;
-mod entry;
+pub mod expressions;
+pub mod globals;
+pub mod large_objects;
 mod lookup;
-pub(crate) mod money;
+mod matviews;
 mod needs;
+pub(crate) mod pg_dump;
 mod plan;
-mod process;
+pub mod sequences;
 mod statement;
 mod subset;
-pub(crate) mod text;
-mod tools;
+pub mod system_catalog;
 
-pub use archive::Archive;
-pub use dump::{DumpOptions, dump, try_connection};
-pub use dump_exclusions::DumpExclusions;
-pub(crate) use entry::PG_CLASS;
-pub use entry::{Entry, EntryId, Kind, Section};
 pub use lookup::{Lookup, Lookups};
 pub(crate) use lookup::{Uses, application_path};
+pub use matviews::MaterializedView;
+pub use pg_dump::archive::Archive;
+pub(crate) use pg_dump::entry::PG_CLASS;
+pub use pg_dump::entry::{Entry, EntryId, Kind, Section};
+pub use pg_dump::exclusions::DumpExclusions;
+pub use pg_dump::schema_dump::{DumpOptions, dump, try_connection};
+pub use pg_dump::tools::DumpTool;
 pub use plan::{
     IndexStep, OrderedStep, Ownership, Plan, PlanOptions, SplitConstraint, Step, ValidatedStep,
 };
 pub(crate) use plan::{OWN_PUBLICATIONS, is_kept, mend};
 pub(crate) use statement::{UniqueIndex, unique_index};
-pub use tools::DumpTool;
+
+/// The prefix of the hidden databases and schemas of restores. Backups skip them.
+pub(crate) const HIDDEN: &str = "holdfast_restore_";

@@ -11,9 +11,9 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::cloud;
-use crate::confined::ConfinedStore;
-use crate::limited::{LimitedStore, Limits};
+use crate::confined_store::ConfinedStore;
 use crate::options::StoreOptions;
+use crate::rate_limits::{LimitedStore, Limits};
 use crate::uri::{CollectionUri, Scheme};
 
 /// The maximum number of cached clients. Beyond it, the whole cache is cleared.

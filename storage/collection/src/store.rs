@@ -20,7 +20,7 @@ use crate::deadline::{CALL_DEADLINE, within};
 use crate::error::{REMOVING, is_transient_store_error, of_store};
 use crate::placement::Placements;
 use crate::provider::StoreProvider;
-use crate::received::received;
+use crate::response_body::received;
 use crate::uri::{CollectionUri, Location};
 
 /// The maximum number of attempts after transient errors. A job also retries the whole task.

@@ -4,11 +4,13 @@ mod append;
 mod as_of;
 mod compaction;
 mod database_run;
+#[cfg(test)]
+pub(crate) mod fixtures;
+mod layer_paths;
 mod log;
 mod point;
-mod present;
+mod presence;
 mod restore;
-mod ways;
 
 use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hlc, LayerPath, MemberName, Position};
 
@@ -257,9 +259,6 @@ fn show_position(at: Position) -> String {
         other => other.to_string(),
     }
 }
-
-#[cfg(test)]
-pub(crate) mod fixtures;
 
 #[cfg(test)]
 mod tests {

@@ -19,7 +19,7 @@ mod fields;
 mod index;
 mod numbers;
 mod reader;
-mod recoded;
+mod recodings;
 mod rows;
 mod shuffle;
 mod streams;
@@ -79,28 +79,28 @@ const STREAM_ZSTD: u32 = 1 << 31;
 /// The first byte of a column.
 mod head {
     /// The mask for the encoding of nulls.
-    pub(super) const NULLS: u8 = 0b11;
+    pub(crate) const NULLS: u8 = 0b11;
     /// No row is null.
-    pub(super) const NO_NULLS: u8 = 0;
+    pub(crate) const NO_NULLS: u8 = 0;
     /// A bitmap marks the null rows.
-    pub(super) const SOME_NULL: u8 = 1;
+    pub(crate) const SOME_NULL: u8 = 1;
     /// All rows are null, and nothing follows.
-    pub(super) const ALL_NULL: u8 = 2;
+    pub(crate) const ALL_NULL: u8 = 2;
     /// The bit offset of the length encoding. 0 means one length for all fields; 1 to 3 mean
     /// lengths of 1, 2 and 4 bytes each.
-    pub(super) const LENGTHS_SHIFT: u8 = 2;
+    pub(crate) const LENGTHS_SHIFT: u8 = 2;
     /// The mask for the length encoding.
-    pub(super) const LENGTHS: u8 = 0b1100;
+    pub(crate) const LENGTHS: u8 = 0b1100;
     /// The data are shuffled.
-    pub(super) const SHUFFLED: u8 = 1 << 4;
+    pub(crate) const SHUFFLED: u8 = 1 << 4;
     /// In a dictionary column: the dictionary is large. Since version 3.
-    pub(super) const LARGE: u8 = SHUFFLED;
+    pub(crate) const LARGE: u8 = SHUFFLED;
     /// The bit offset of the recoding method, which is 0 if the fields are not recoded.
-    pub(super) const RECODED_SHIFT: u8 = 5;
+    pub(crate) const RECODED_SHIFT: u8 = 5;
     /// The mask for the recoding method. Since version 2.
-    pub(super) const RECODED: u8 = 0b110_0000;
+    pub(crate) const RECODED: u8 = 0b110_0000;
     /// The fields are encoded as words. Since version 2.
-    pub(super) const WORDS: u8 = 1 << 7;
+    pub(crate) const WORDS: u8 = 1 << 7;
 }
 
 fn unknown_encoding() -> Fault {

@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use crate::exactness::Layer;
-use crate::exactness::trouble::{EventCounts, until_over};
+use crate::exactness::injection::{EventCounts, until_over};
 use crate::exactness::workload::TABLES;
 
 pub(crate) const SOURCE: &str = "exact";

@@ -8,7 +8,7 @@ use holdfast_types::{Millis, Timestamp};
 use crate::exactness::cluster::SLOT;
 use crate::exactness::follow::{FollowedWorld, clock, segments_in};
 use crate::exactness::follow_scene::{ORDERS, SCHEMA, Scene};
-use crate::exactness::trouble::is_over;
+use crate::exactness::injection::is_over;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unlogged_values_sequences_and_rewrites_are_known() {

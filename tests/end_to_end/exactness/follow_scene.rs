@@ -7,7 +7,7 @@ use holdfast_types::{Millis, Timestamp};
 use std::process::Command;
 
 use crate::exactness::follow::{FollowedWorld, clock};
-use crate::exactness::trouble::is_over;
+use crate::exactness::injection::is_over;
 
 pub(crate) const SCHEMA: &str = "
 CREATE TABLE orders (id serial PRIMARY KEY, state text, note text);

@@ -29,7 +29,7 @@ pub(crate) struct ExactnessArguments {
 /// The in-process test and the test of instants, in the suite `postgres`.
 const WITHIN: [&str; 2] = [
     "exactness::random::full_incremental_and_history_are_exact_while_writers_run",
-    "member_restore::instants::an_instant_is_what_was_or_is_refused_by_name",
+    "restore::instants::an_instant_is_what_was_or_is_refused_by_name",
 ];
 /// The tests with real processes, in the end-to-end suite.
 const THROUGH: [&str; 2] = [

@@ -16,14 +16,14 @@
 
 mod collected_rows;
 mod compaction;
-mod definitions;
+pub(super) mod definitions;
 mod draft;
 mod follow;
 mod layer_reader;
 mod listing;
 mod log_reader;
 mod merge;
-mod noting;
+mod notes;
 mod object_writer;
 mod plan;
 mod progress;

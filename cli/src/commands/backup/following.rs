@@ -7,7 +7,7 @@ use crate::args::BackupArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{WaitCondition, follow, state_of};
-use crate::local::LocalCluster;
+use crate::local_cluster::LocalCluster;
 
 /// The recovery point of `--follow`.
 const RECOVERY_POINT: Millis = Millis(10_000);

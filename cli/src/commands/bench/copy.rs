@@ -16,7 +16,7 @@ use super::data::{MIB, fill, value};
 use super::{broken, scratch};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::local::LocalCluster;
+use crate::local_cluster::LocalCluster;
 use crate::roles::{self, MemberRole, RunningMember, Security};
 
 /// The source that is backed up, and the source that is restored into.

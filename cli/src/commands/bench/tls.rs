@@ -23,7 +23,7 @@ use super::scratch;
 use crate::context::Context;
 use crate::demo::{Start, ThreadNode};
 use crate::exit::Exit;
-use crate::local::LocalCluster;
+use crate::local_cluster::LocalCluster;
 use crate::output::{Output, Table};
 use crate::roles::{self, CoordinatorRole, Security};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
-use crate::member_checks::look_at_all;
+use crate::worker_requests::member_checks::look_at_all;
 
 /// The timeout for the members' responses. The requester is waiting.
 const FREE_NAME_CHECK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,8 +15,8 @@ use tokio_postgres::{AsyncMessage, Client, Config, NoTls, SimpleQueryMessage};
 use tokio_util::codec::Decoder;
 
 mod conversations;
-mod far;
 mod logins;
+mod remote_net;
 mod tls;
 mod users;
 

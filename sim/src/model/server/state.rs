@@ -1,7 +1,7 @@
 //! A model server's state: its log, its tables, and the commits that are logged but not yet
 //! visible.
 
-use holdfast_postgres::layout::{FileNode, Lsn, Oid};
+use holdfast_postgres::server::layout::{FileNode, Lsn, Oid};
 use holdfast_types::{HoldId, Timestamp};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

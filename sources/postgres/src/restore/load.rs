@@ -1,363 +1,492 @@
-//! Loads rows with `COPY … (FORMAT binary)`, each part exactly once.
+//! Loads rows. Each part has its own transaction, which also records its mark.
 
-use super::make::set_path;
-use super::marks::{Marks, leave_transaction};
-use super::rejected_rows::copy_leniently;
-use crate::copy::CopyWriter;
-use crate::globals::DatabaseFacts;
-use crate::identifier::{Spelling, literal, qualified, quote};
-use crate::layout::{Column, Layout};
-use crate::session::{Session, fault as session_fault, sql_state};
-use crate::text_row::{ask, run};
+pub(super) mod absent_tables;
+pub(super) mod copy;
+pub(super) mod group_copy;
+pub(super) mod large_object_writer;
+pub(super) mod large_objects;
+pub(super) mod postponed_rows;
+pub(super) mod rejected_rows;
+mod small_tables;
+mod text_values;
+
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{SinkExt, Stream, TryStreamExt};
-use holdfast_types::{ErrorCode, Fault};
-use std::collections::BTreeMap;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_source::{LayerReader, LoadProgress, LoggedRestore, TupleBlock};
+use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, Relation, RowCount, RowSum};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
-/// The size of one message, in bytes. It is large enough that framing is negligible, and small
-/// enough that the server parses one while the next is in transit. It also stays below the server's
-/// message limit, which a single row may exceed.
-const MESSAGE_BYTES: usize = 256 * 1024;
+use self::postponed_rows::{postpone, postponed};
+use super::begin::bound;
+use super::select::relation_changes::{ChangedParts, RelationChanges, unchanged};
+use super::select::{BaseObject, SelectedDatabase, SelectedRelation, Selection};
+use super::{Destination, Restorer, lock};
+use crate::layer::catalog::{split_relation_id, to_json};
+use crate::layer::fingerprint::RowForms;
+use crate::restore::{
+    LoadOutcome, LoadTarget, RowBlock, is_check_violation, load_noted, prefer_fast_compression,
+    verify_noted,
+};
+use crate::server::layout::Oid;
+use crate::server::session::Session;
+use crate::server::tuple::take;
 
-/// The temporary table for rows with text-format columns.
-const HALFWAY: &str = "holdfast_halfway";
+/// The number of blocks that are prepared while one is sent.
+const AHEAD: usize = 2;
 
-/// The SQLSTATE of an error that user code in the database raised.
-const RAISED: &str = "P0001";
-
-/// A table to load rows into.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoadTarget {
-    /// The table's current schema.
-    pub schema: String,
-    /// The table's current name.
-    pub table: String,
-    /// The columns of the rows, in their order.
-    pub columns: Vec<Column>,
-    /// The encoding of text in the rows, which is that of the source database.
-    pub encoding: String,
-    /// The search path for the functions of its columns and checks. `None` uses the session's.
-    pub search_path: Option<String>,
-    /// Whether rows that the server rejects are left out and counted. Otherwise their part fails.
-    pub is_lenient: bool,
-}
-
-impl LoadTarget {
-    /// Creates the target for a layout's table, under its own name.
-    #[must_use]
-    pub fn of(layout: &Layout, facts: &DatabaseFacts) -> Self {
-        Self {
-            schema: layout.schema.clone(),
-            table: layout.name.clone(),
-            columns: layout.columns.clone(),
-            encoding: facts.locale.encoding.clone(),
-            search_path: None,
-            is_lenient: false,
-        }
-    }
-}
-
-/// A block of complete, validated rows in `COPY … BINARY` format.
-#[derive(Debug, Clone, Default)]
-pub struct RowBlock {
-    /// The rows, without the format's header and trailer.
-    pub bytes: Bytes,
-    /// Their number.
-    pub rows: u64,
-}
-
-/// The outcome of loading a part.
+/// The base and the changes that a range of a relation covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LoadOutcome {
-    /// The rows were loaded and are durable.
-    Loaded {
-        /// The number of rows.
-        rows: u64,
-    },
-    /// The part was already loaded, so nothing was read.
-    AlreadyLoaded,
+struct RangeContents {
+    /// The half-open range of base objects.
+    base: (u32, u32),
+    /// The half-open range of parts of changed rows.
+    changed: (u32, u32),
 }
 
-/// Loads one part of a table in its own transaction, together with its mark. Loading it again,
-/// concurrently or later, changes nothing. If the future is dropped, the part is rolled back when
-/// the session is closed or reused.
-///
-/// After the last row it calls `note`, and keeps the result with the part until the restore ends.
-///
-/// # Errors
-/// A server error, which never contains a row value, or an error from `rows`.
-pub async fn load_noted(
-    session: &Session,
-    marks: &Marks,
-    target: &LoadTarget,
-    part: &str,
-    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
-    note: impl FnOnce() -> Option<String> + Send,
-) -> Result<LoadOutcome, Fault> {
-    let mark = format!("part/{part}");
-    let begun = if is_unlogged(session, target).await? {
-        marks.begin_fleeting(session, &mark).await?
-    } else {
-        marks.begin(session, &mark).await?
-    };
-    if !begun {
-        return Ok(LoadOutcome::AlreadyLoaded);
+impl RangeContents {
+    fn of(range: &KeyRange) -> Result<Self, Fault> {
+        let start = match range.start.is_empty() {
+            true => (0, 0),
+            false => read_bound(&range.start)?,
+        };
+        let end = match range.end.is_empty() {
+            true => (1, u32::MAX),
+            false => read_bound(&range.end)?,
+        };
+        Ok(Self {
+            base: (
+                if start.0 == 0 { start.1 } else { u32::MAX },
+                if end.0 == 0 { end.1 } else { u32::MAX },
+            ),
+            changed: (
+                if start.0 == 0 { 0 } else { start.1 },
+                if end.0 == 0 { 0 } else { end.1 },
+            ),
+        })
     }
-    let context = format!("cannot load {}.{}", target.schema, target.table);
-    let loaded = match target.is_lenient {
-        true => {
-            Box::pin(copy_leniently(
-                session,
-                (marks, part),
-                target,
-                rows,
-                &context,
-            ))
+}
+
+fn read_bound(bytes: &[u8]) -> Result<(u8, u32), Fault> {
+    let mut rest = bytes;
+    let parsed = take::<1>(&mut rest).zip(take::<4>(&mut rest));
+    match parsed {
+        Some(([kind @ 0..=1], number)) if rest.is_empty() => Ok((kind, u32::from_be_bytes(number))),
+        _ => Err(Fault::new(
+            ErrorCode::InvalidArgument,
+            "the span's bounds are invalid for a restore",
+        )),
+    }
+}
+
+/// Returns the part name of a base object. `changed_part` names a part of changed rows, and
+/// `last_part` marks their end.
+fn base_part(oid: Oid, number: u32) -> String {
+    format!("{oid}/b/{number}")
+}
+
+fn changed_part(oid: Oid, number: u32) -> String {
+    format!("{oid}/c/{number}")
+}
+
+fn last_part(oid: Oid) -> String {
+    format!("{oid}/c/end")
+}
+
+/// Returns the table that a part belongs to, or `None` for a group's part.
+pub(super) fn table_of(part: &str) -> Option<Oid> {
+    part.split_once('/')?.0.parse().ok().map(Oid)
+}
+
+/// What a load does if the server rejects rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnRejection {
+    /// It leaves their part to the end of the restore.
+    Postpone,
+    /// It loads all the rows that it can.
+    LeaveOut,
+}
+
+/// Discards the progress of rows that are loaded outside a span.
+pub(super) struct NoProgress;
+
+#[async_trait]
+impl LoadProgress for NoProgress {
+    async fn advance(
+        &mut self,
+        _upto: Option<Bytes>,
+        _read: ByteCount,
+        _written: ByteCount,
+        _rows: RowCount,
+    ) -> Result<(), Fault> {
+        Ok(())
+    }
+}
+
+/// Loads parts of one relation.
+struct PartLoader<'a> {
+    restorer: &'a Restorer,
+    session: Session,
+    destination: Destination,
+    target: LoadTarget,
+    forms: Arc<RowForms>,
+    oid: Oid,
+    /// Whether rows are written. Otherwise they are only read and summed.
+    writes: bool,
+    layer_reader: &'a dyn LayerReader,
+}
+
+/// The size and the row sum of a loaded part.
+#[derive(Debug, Clone, Copy, Default)]
+struct PartTotals {
+    read: u64,
+    sum: RowSum,
+}
+
+impl Restorer {
+    /// See [`holdfast_source::LoggedSource::load`].
+    ///
+    /// # Errors
+    /// Any error from the server or the layer reader, `Corrupted` if the layers contradict each
+    /// other, or a full or failing disk.
+    pub async fn load(
+        &self,
+        restore: &LoggedRestore,
+        relation: &Relation,
+        range: KeyRange,
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let selection = self.selection(restore, layer_reader).await?;
+        if let Some(database) = selection.of_groups(relation) {
+            let loading = self.load_groups(restore, database, &range, layer_reader, progress);
+            return loading.await;
+        }
+        let (database, relation) = find(&selection, relation)?;
+        let range = (&range, OnRejection::Postpone);
+        self.load_range(restore, database, relation, range, layer_reader, progress)
             .await
+    }
+
+    /// Loads a relation's parts in `range`. If a check constraint rejects a row, all checks are
+    /// deferred and the parts are retried. The violation is reported when the check is added back.
+    pub(super) async fn load_range(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        relation: &SelectedRelation,
+        (range, on_rejection): (&KeyRange, OnRejection),
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let parts = (range, on_rejection);
+        let loaded = self.load_parts(restore, database, relation, parts, layer_reader, progress);
+        self.put_checks_off(
+            restore,
+            database,
+            (Some(relation.layout.oid), range),
+            loaded.await,
+        )
+        .await
+    }
+
+    /// If a check constraint rejected a row, defers all checks and returns a retryable error.
+    /// `table` is `None` for groups of small tables.
+    pub(super) async fn put_checks_off(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        (table, range): (Option<Oid>, &KeyRange),
+        loaded: Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        match loaded {
+            Err(fault) if is_check_violation(&fault) => {
+                let destination = self.destination(restore, database).await?;
+                let table = table.map_or(0, |oid| oid.0);
+                let load = format!("{table}/{:x}", range.start);
+                Err(match destination.put_checks_off(&load).await? {
+                    true => Fault::new(
+                        ErrorCode::Unavailable,
+                        format!("retrying without check constraints: {}", fault.message),
+                    ),
+                    false => fault,
+                })
+            }
+            other => other,
         }
-        false => copy(session, target, rows, &context).await,
-    };
-    match loaded {
-        Ok(rows) => {
-            let noted = note().map_or(String::new(), |note| marks.note_statement(part, &note));
-            let end = format!("{noted} COMMIT");
-            run(session, &context, &end).await?;
-            Ok(LoadOutcome::Loaded { rows })
+    }
+
+    async fn load_parts(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        relation: &SelectedRelation,
+        (range, on_rejection): (&KeyRange, OnRejection),
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let covered = RangeContents::of(range)?;
+        let layout = &relation.layout;
+        let changed = self
+            .changed(restore.job, database, relation, layer_reader)
+            .await?;
+        let destination = self.destination(restore, database).await?;
+        let mut target = destination.load_target(database, layout)?;
+        target.is_lenient = on_rejection == OnRejection::LeaveOut;
+        let session = destination.session().await?;
+        prefer_fast_compression(&session).await?;
+        let forms = RowForms::read(&session, layout, &target.schema, &target.table).await?;
+        let loader = PartLoader {
+            restorer: self,
+            session,
+            destination,
+            target,
+            forms: Arc::new(forms),
+            oid: layout.oid,
+            writes: !restore.options.schema_only,
+            layer_reader,
+        };
+        let (layer, objects) = database.base_objects(relation, layer_reader).await?;
+        for (number, object) in objects.iter().enumerate() {
+            let number = u32::try_from(number).unwrap_or(u32::MAX);
+            if number < covered.base.0 || number >= covered.base.1 {
+                continue;
+            }
+            let done = loader.base(number, layer, object, changed.as_ref()).await?;
+            loader.tell(progress, bound(0, number + 1), done).await?;
         }
-        Err(fault) => {
-            let _ = run(session, &context, "ROLLBACK").await;
+        if let Some(changed) = changed
+            && covered.changed.0 < covered.changed.1
+        {
+            let parts = changed.parts(restore.part_size.0);
+            loader.changed(parts, covered.changed, progress).await?;
+        }
+        let nothing = (ByteCount(0), ByteCount(0), RowCount(0));
+        progress
+            .advance(None, nothing.0, nothing.1, nothing.2)
+            .await
+    }
+}
+
+fn find<'a>(
+    selection: &'a Selection,
+    relation: &Relation,
+) -> Result<(&'a SelectedDatabase, &'a SelectedRelation), Fault> {
+    let (database, oid) = split_relation_id(relation.id);
+    selection
+        .databases
+        .iter()
+        .filter(|selected| {
+            let newest = selected.newest();
+            newest.is_ok_and(|newest| newest.catalog.database == database)
+        })
+        .find_map(|selected| Some((selected, selected.relation(oid)?)))
+        .ok_or_else(|| {
+            Fault::new(
+                ErrorCode::NotFound,
+                format!(
+                    "relation {} is not part of the restore",
+                    relation.name.to_string().escape_debug()
+                ),
+            )
+        })
+}
+
+/// Returns the parts that must be loaded for a relation to be complete.
+pub(super) async fn parts_of(
+    database: &SelectedDatabase,
+    relation: &SelectedRelation,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<String>, Fault> {
+    let oid = relation.layout.oid;
+    let (_, objects) = database.base_objects(relation, layer_reader).await?;
+    let mut parts: Vec<String> = (0..objects.len())
+        .map(|number| base_part(oid, u32::try_from(number).unwrap_or(u32::MAX)))
+        .collect();
+    if database.has_changes(relation) {
+        parts.push(last_part(oid));
+    }
+    Ok(parts)
+}
+
+impl PartLoader<'_> {
+    async fn tell(
+        &self,
+        progress: &mut dyn LoadProgress,
+        upto: Bytes,
+        done: PartTotals,
+    ) -> Result<(), Fault> {
+        let written = match self.writes {
+            true => done.sum.bytes,
+            false => ByteCount(0),
+        };
+        progress
+            .advance(Some(upto), ByteCount(done.read), written, done.sum.rows)
+            .await
+    }
+
+    /// Loads a part. Returns `None` if it was postponed.
+    async fn part(
+        &self,
+        part: &str,
+        rows: BoxStream<'_, Result<RowBlock, Fault>>,
+        sum: &Mutex<RowSum>,
+    ) -> Result<Option<LoadOutcome>, Fault> {
+        // Prepare the first rows before taking a stream.
+        let mut rows = rows.peekable();
+        Pin::new(&mut rows).peek().await;
+        let stream = self.restorer.stream().await?;
+        let note = || {
+            // All rows are sent, so release the stream. Only the commit remains.
+            drop(stream);
+            let json = to_json(&*lock(sum)).ok()?;
+            String::from_utf8(json.into()).ok()
+        };
+        let marks = self.destination.marks();
+        if !self.writes {
+            return verify_noted(&self.session, marks, part, rows, note)
+                .await
+                .map(Some);
+        }
+        match load_noted(&self.session, marks, &self.target, part, rows, note).await {
             Err(fault)
-        }
-    }
-}
-
-/// Like [`load_noted`], but only reads the rows. The mark and the note record that they were read.
-///
-/// # Errors
-/// As [`load_noted`].
-pub(crate) async fn verify_noted(
-    session: &Session,
-    marks: &Marks,
-    part: &str,
-    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
-    note: impl FnOnce() -> Option<String> + Send,
-) -> Result<LoadOutcome, Fault> {
-    let context = "cannot record the verification result";
-    let mark = format!("part/{part}");
-    if marks.with_prefix(session, &mark).await?.contains(&mark) {
-        return Ok(LoadOutcome::AlreadyLoaded);
-    }
-    // Read the rows outside a transaction, because the collection may be slow and nothing is
-    // written until the end.
-    let mut rows = std::pin::pin!(rows);
-    let mut count = 0;
-    while let Some(block) = rows.try_next().await? {
-        count += block.rows;
-    }
-    if !marks.begin(session, &mark).await? {
-        return Ok(LoadOutcome::AlreadyLoaded);
-    }
-    let noted = note().map_or(String::new(), |note| marks.note_statement(part, &note));
-    let end = format!("{noted} COMMIT");
-    run(session, context, &end).await?;
-    Ok(LoadOutcome::Loaded { rows: count })
-}
-
-/// Selects LZ4 for the session's TOAST compression, if the server supports it and the default was
-/// not changed. PGLZ takes several times as long for about the same size. A column with its own
-/// method keeps it, and readers see no difference.
-///
-/// # Errors
-/// The server returns an error.
-pub(crate) async fn prefer_fast_compression(session: &Session) -> Result<(), Fault> {
-    let sql = "SELECT pg_catalog.set_config(name, 'lz4', false) FROM pg_catalog.pg_settings \
-         WHERE name = 'default_toast_compression' AND source = 'default' AND 'lz4' = ANY (enumvals)";
-    run(session, "cannot set up a session", sql).await
-}
-
-/// Whether the table is unlogged, so that a server crash discards its loaded rows.
-async fn is_unlogged(session: &Session, target: &LoadTarget) -> Result<bool, Fault> {
-    leave_transaction(session).await?;
-    let sql = format!(
-        "SELECT relpersistence = 'u' FROM pg_catalog.pg_class WHERE oid = {}::pg_catalog.regclass",
-        literal(&qualified(&target.schema, &target.table))
-    );
-    let rows = ask(session, "cannot find the table to load", &sql).await?;
-    Ok(rows.first().is_some_and(|row| row.flag(0)))
-}
-
-/// Copies rows into a table, in the session's transaction. Returns their number.
-pub(super) async fn copy(
-    session: &Session,
-    target: &LoadTarget,
-    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
-    context: &str,
-) -> Result<u64, Fault> {
-    let table = qualified(&target.schema, &target.table);
-    if target.columns.iter().any(|column| column.as_text) {
-        run(session, context, &halfway_statement(target, &table)).await?;
-        let halfway = format!("pg_temp.{}", quote(HALFWAY));
-        let count = copy_into(session, &halfway, target, rows, context).await?;
-        let sql = onward_statement(session, target, &table, context).await?;
-        // An error from a text cast quotes the value.
-        run(session, context, &sql).await.map_err(without_values)?;
-        run(session, context, &format!("TRUNCATE {halfway}")).await?;
-        return Ok(count);
-    }
-    copy_into(session, &table, target, rows, context).await
-}
-
-async fn copy_into(
-    session: &Session,
-    table: &str,
-    target: &LoadTarget,
-    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
-    context: &str,
-) -> Result<u64, Fault> {
-    let fault =
-        |error: tokio_postgres::Error| without_values(session_fault(&error).context(context));
-    if target.columns.is_empty() {
-        return insert_empty(session, table, rows, context).await;
-    }
-    // Until the rows end, the server also reads statements in the rows' encoding.
-    let spelling = Spelling::of(&target.encoding);
-    let names: Vec<String> = target
-        .columns
-        .iter()
-        .map(|column| spelling.identifier(&column.name))
-        .collect();
-    let place = if table.starts_with("pg_temp.") {
-        table.to_owned()
-    } else {
-        spelling.qualified(&target.schema, &target.table)
-    };
-    let path = target
-        .search_path
-        .as_deref()
-        .map_or(String::new(), set_path);
-    let encoding = literal(&target.encoding);
-    let settings = format!("{path}SET LOCAL client_encoding = {encoding}");
-    run(session, context, &settings).await?;
-    let sql = format!(
-        "COPY {place} ({}) FROM STDIN (FORMAT binary)",
-        names.join(", ")
-    );
-    let sink = session.client().copy_in::<_, Bytes>(&sql);
-    let sink = sink.await.map_err(fault)?;
-    let mut sink = std::pin::pin!(sink);
-    let mut rows = std::pin::pin!(rows);
-    let mut writer = CopyWriter::new();
-    sink.as_mut().feed(writer.take()).await.map_err(fault)?;
-    while let Some(RowBlock { mut bytes, .. }) = rows.try_next().await? {
-        while !bytes.is_empty() {
-            let message = bytes.split_to(bytes.len().min(MESSAGE_BYTES));
-            sink.as_mut().feed(message).await.map_err(fault)?;
-        }
-    }
-    sink.as_mut().feed(writer.finish()).await.map_err(fault)?;
-    let count = sink.as_mut().finish().await.map_err(fault)?;
-    run(session, context, "SET LOCAL client_encoding = 'UTF8'").await?;
-    Ok(count)
-}
-
-/// Inserts rows that have no columns, because `COPY` does not accept an empty column list.
-async fn insert_empty(
-    session: &Session,
-    table: &str,
-    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
-    context: &str,
-) -> Result<u64, Fault> {
-    let mut rows = std::pin::pin!(rows);
-    let mut count = 0u64;
-    while let Some(block) = rows.try_next().await? {
-        count += block.rows;
-    }
-    let sql = format!("INSERT INTO {table} SELECT FROM pg_catalog.generate_series(1, {count})");
-    run(session, context, &sql).await?;
-    Ok(count)
-}
-
-fn names(columns: &[Column]) -> String {
-    let names: Vec<String> = columns.iter().map(|column| quote(&column.name)).collect();
-    names.join(", ")
-}
-
-/// Builds the statement that creates a temporary table like the target, with text-format columns as
-/// `text`.
-fn halfway_statement(target: &LoadTarget, table: &str) -> String {
-    let columns: Vec<String> = target
-        .columns
-        .iter()
-        .map(|column| {
-            let name = quote(&column.name);
-            if column.as_text {
-                format!("{name}::pg_catalog.text AS {name}")
-            } else {
-                name
+                if !self.target.is_lenient && marks.rejects_rows(&self.session, &fault).await? =>
+            {
+                postpone(marks, &self.session, &[self.oid].into()).await?;
+                Ok(None)
             }
-        })
-        .collect();
-    format!(
-        "CREATE TEMPORARY TABLE IF NOT EXISTS {} ON COMMIT DROP AS SELECT {} FROM ONLY {table} WITH NO DATA",
-        quote(HALFWAY),
-        columns.join(", ")
-    )
-}
-
-/// Builds the statement that moves the rows from the temporary table to the target, casting text
-/// through the input functions of its types.
-async fn onward_statement(
-    session: &Session,
-    target: &LoadTarget,
-    table: &str,
-    context: &str,
-) -> Result<String, Fault> {
-    let sql = format!(
-        "SELECT attname, pg_catalog.format_type(atttypid, atttypmod) FROM pg_catalog.pg_attribute \
-         WHERE attrelid = {}::pg_catalog.regclass AND attnum > 0 AND NOT attisdropped",
-        literal(table)
-    );
-    let rows = ask(session, context, &sql).await?;
-    let types: BTreeMap<String, String> = rows
-        .into_iter()
-        .map(|row| (row.text(0), row.text(1)))
-        .collect();
-    let values: Vec<String> = target
-        .columns
-        .iter()
-        .map(|column| {
-            let name = quote(&column.name);
-            match types.get(&column.name) {
-                // `text` has its own cast to `regclass`, which rejects a dropped table's number.
-                Some(own) if column.as_text => format!("{name}::pg_catalog.bpchar::{own}"),
-                _ => name,
-            }
-        })
-        .collect();
-    Ok(format!(
-        "INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM pg_temp.{}",
-        names(&target.columns),
-        values.join(", "),
-        quote(HALFWAY)
-    ))
-}
-
-/// Removes row values from an error. A failed cast to a reference type quotes the value, and user
-/// code may put anything from a row in its message.
-pub(super) fn without_values(fault: Fault) -> Fault {
-    let Some(state) = sql_state(&fault) else {
-        return fault;
-    };
-    let why = match fault.code {
-        ErrorCode::NotFound => "a value refers to an object that does not exist on the target",
-        _ if state == RAISED => {
-            "user-defined code rejected a row; see the server's log for its message"
+            other => other.map(Some),
         }
-        _ => return fault,
-    };
-    let place = fault.message.split(':').next().unwrap_or_default();
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!("{place}: {why} ({state})"),
-    )
+    }
+
+    /// Loads the rows of a base object that are still valid.
+    async fn base(
+        &self,
+        number: u32,
+        layer: usize,
+        object: &BaseObject,
+        changed: Option<&Arc<RelationChanges>>,
+    ) -> Result<PartTotals, Fault> {
+        let sum = Arc::new(Mutex::new(RowSum::default()));
+        let read = Arc::new(AtomicU64::new(0));
+        let columns = self.target.columns.len();
+        let blocks = object.blocks(self.layer_reader, layer, self.oid);
+        let rows = blocks.map_ok(|block| {
+            let (changed, forms) = (changed.cloned(), Arc::clone(&self.forms));
+            let (sum, env) = (Arc::clone(&sum), self.restorer.env().clone());
+            read.fetch_add(block.bytes.len() as u64, Ordering::Relaxed);
+            async move {
+                let work = move || {
+                    let mut own = RowSum::default();
+                    let TupleBlock { bytes, rows } = &block;
+                    let kept = match changed {
+                        Some(changed) => changed.filter(bytes, rows, &forms, &mut own)?,
+                        None => unchanged(bytes, rows, columns, &forms, &mut own)?,
+                    };
+                    lock(&sum).merge(&own);
+                    Ok::<_, Fault>(kept)
+                };
+                env.blocking(work).await
+            }
+        });
+        let rows = rows.try_buffered(AHEAD);
+        let part = base_part(self.oid, number);
+        let outcome = self.part(&part, rows.boxed(), &sum).await?;
+        Ok(loaded(outcome, read.load(Ordering::Relaxed), &sum))
+    }
+
+    /// Loads the rows that changed, part by part.
+    async fn changed(
+        &self,
+        parts: ChangedParts,
+        covered: (u32, u32),
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let parts = Arc::new(Mutex::new(parts));
+        let mut number = 0;
+        while lock(&parts).begin() {
+            if number >= covered.1 {
+                return Ok(());
+            }
+            let sum = Arc::new(Mutex::new(RowSum::default()));
+            if number >= covered.0 {
+                let rows = stream::try_unfold((), |()| async {
+                    let batch = self.batch(&parts, &sum).await?;
+                    Ok::<_, Fault>((batch.rows > 0).then_some((batch, ())))
+                });
+                let part = changed_part(self.oid, number);
+                let outcome = self.part(&part, rows.boxed(), &sum).await?;
+                let read = lock(&sum).bytes.0;
+                let done = loaded(outcome, read, &sum);
+                self.tell(progress, bound(1, number + 1), done).await?;
+            }
+            // Skip the rows that were loaded earlier or precede the range.
+            while self.batch(&parts, &sum).await?.rows > 0 {}
+            number += 1;
+        }
+        // The last part stands for all the earlier ones, so it must wait for postponed ones.
+        let postponed = postponed(self.destination.marks(), &self.session).await?;
+        if postponed.contains(&self.oid) && !self.target.is_lenient {
+            return Ok(());
+        }
+        let none = Mutex::new(RowSum::default());
+        let part = last_part(self.oid);
+        self.part(&part, stream::empty().boxed(), &none).await?;
+        Ok(())
+    }
+
+    async fn batch(
+        &self,
+        parts: &Arc<Mutex<ChangedParts>>,
+        sum: &Arc<Mutex<RowSum>>,
+    ) -> Result<RowBlock, Fault> {
+        let (parts, sum) = (Arc::clone(parts), Arc::clone(sum));
+        let forms = Arc::clone(&self.forms);
+        let work = move || {
+            let mut own = RowSum::default();
+            let batch = lock(&parts).next_rows(&forms, &mut own)?;
+            lock(&sum).merge(&own);
+            Ok(batch)
+        };
+        self.restorer.env().blocking(work).await
+    }
+}
+
+fn loaded(outcome: Option<LoadOutcome>, read: u64, sum: &Mutex<RowSum>) -> PartTotals {
+    match outcome {
+        Some(LoadOutcome::Loaded { .. }) => PartTotals {
+            read,
+            sum: *lock(sum),
+        },
+        Some(LoadOutcome::AlreadyLoaded) | None => PartTotals::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_of_objects_and_then_of_changed_rows() {
+        let of = |start: Bytes, end: Bytes| {
+            let covered = RangeContents::of(&KeyRange { start, end }).expect("bounds of ours");
+            (covered.base, covered.changed)
+        };
+        let open = Bytes::new;
+        assert_eq!(of(open(), open()), ((0, u32::MAX), (0, u32::MAX)));
+        assert_eq!(of(open(), bound(0, 8)), ((0, 8), (0, 0)));
+        assert_eq!(of(bound(0, 8), bound(1, 0)), ((8, u32::MAX), (0, 0)));
+        assert_eq!(of(bound(0, 3), open()), ((3, u32::MAX), (0, u32::MAX)));
+        assert_eq!(
+            of(bound(1, 2), open()),
+            ((u32::MAX, u32::MAX), (2, u32::MAX))
+        );
+        for bad in [&b"\x02\0\0\0\0"[..], b"\0", b"\0\0\0\0\0\0"] {
+            let start = Bytes::copy_from_slice(bad);
+            assert!(RangeContents::of(&KeyRange { start, end: open() }).is_err());
+        }
+    }
 }

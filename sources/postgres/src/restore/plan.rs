@@ -1,198 +1,434 @@
-//! The planned outcome for each object of a restore, and any obstacles. A dry run shows this list,
-//! and a restore follows it.
+//! The restore plan: what will be created, and the outcome for each object. It is derived from the
+//! selected backup data and the state of the target server. A dry run shows the findings. A restore
+//! fails on the blocking ones, notes the others, and then executes the plan.
 
 mod database;
+pub(super) mod definitions;
+pub(super) mod finding;
 mod globals;
 mod missing_roles;
 mod objects;
+pub(super) mod patterns;
+mod report;
 mod rights;
 mod settings;
 mod tables;
-mod target;
+mod target_facts;
 mod trial;
 
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::definitions::DatabaseSchema;
+use super::load::large_objects;
+use super::select::short_lived_partitions;
+use super::select::skipped_objects::missing_databases;
+use super::select::{SelectedDatabase, Selection, TargetDatabase};
+use super::{Destination, Restorer};
+use crate::layer::catalog::from_json;
+use crate::layer::name_list::list;
+use crate::restore::{DatabaseRestore, TableRestore};
+use crate::schema::globals::{GlobalStatement, Globals};
+use crate::schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
+use crate::server::identifier::quote;
+use crate::server::session::Session;
+
 pub use database::RestoredDatabase;
+pub use finding::{Finding, Level};
+pub(crate) use finding::{MISSING_ROLE, listed, overrule};
 pub(crate) use globals::plan_globals;
 pub use missing_roles::spare_missing_roles;
-pub(super) use rights::statements;
+pub(crate) use rights::statements;
 pub use rights::{keep_rights, limit_rights};
 pub use tables::TablePlan;
-pub use target::TargetFacts;
-pub(super) use target::roles;
-pub(crate) use target::{may_create_databases, usable_tablespaces};
+pub use target_facts::TargetFacts;
+pub(crate) use target_facts::roles;
+pub(crate) use target_facts::{may_create_databases, usable_tablespaces};
 
-use holdfast_types::{ErrorCode, Fault};
-use std::collections::BTreeMap;
-
-/// The hint for a role that does not exist.
-pub(crate) const MISSING_ROLE: &str =
-    "create the role (a restore of the whole source includes its roles), or use skip_missing_roles";
-
-/// The severity of a finding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Level {
-    /// The object is restored unchanged.
-    Restored,
-    /// No job note is needed, because the user expects it or it is noted when it happens. For
-    /// example, an existing object is reused.
-    Remark,
-    /// The object is restored with a difference, or skipped because of an option. The job gets a
-    /// note.
-    Changed,
-    /// The object is left out. The job records a problem.
-    Missing,
-    /// The server will reject the object. The job records a problem when it does.
-    Refused,
-    /// The whole restore is impossible.
-    Blocks,
+/// The objects that a restore will create.
+pub(super) struct RestorePlan<'a> {
+    /// The target server, including the roles that the restore will create.
+    pub(super) target: TargetFacts,
+    /// The statements that create roles, memberships and tablespaces. They run first.
+    pub(super) globals: Vec<GlobalStatement>,
+    /// The databases to create or to add tables to, in order.
+    pub(super) databases: Vec<PlannedDatabase<'a>>,
+    /// The findings, each with its database, or `None` for the server's own objects.
+    pub(super) findings: Vec<(Option<String>, Finding)>,
 }
 
-/// An object and its planned outcome.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
-    /// The object's kind and name.
-    pub object: String,
-    /// The severity.
-    pub level: Level,
-    /// The difference or the reason. If the server rejects something, this is its message.
-    pub what: String,
-    /// The statement, option or step that fixes it.
-    pub help: Option<String>,
+/// A database to create or to add tables to.
+pub(super) struct PlannedDatabase<'a> {
+    pub(super) selected: &'a SelectedDatabase,
+    pub(super) definitions: DatabaseSchema,
+    pub(super) contents: Contents,
 }
 
-impl Finding {
-    fn new(object: impl Into<String>, level: Level, what: impl Into<String>) -> Self {
-        Self {
-            object: object.into(),
-            level,
-            what: what.into(),
-            help: None,
-        }
-    }
+/// The contents to create: a whole database, or tables in an existing one.
+pub(super) enum Contents {
+    Database(Box<DatabaseRestore>),
+    Tables(Box<(TableRestore, TablePlan)>),
+}
 
-    /// Creates a finding for an object that is restored unchanged.
-    pub(crate) fn restored(object: impl Into<String>) -> Self {
-        Self::new(object, Level::Restored, "is restored unchanged")
+impl RestorePlan<'_> {
+    fn add(&mut self, database: Option<&str>, findings: impl IntoIterator<Item = Finding>) {
+        let database = database.map(str::to_owned);
+        let findings = findings.into_iter();
+        self.findings
+            .extend(findings.map(|finding| (database.clone(), finding)));
     }
+}
 
-    /// Creates a finding that needs no job note.
-    pub(crate) fn remark(object: impl Into<String>, what: impl Into<String>) -> Self {
-        Self::new(object, Level::Remark, what)
-    }
-
-    /// Creates a finding for an object that is restored with a difference, or skipped because of an
-    /// option.
-    pub(crate) fn changed(object: impl Into<String>, how: impl Into<String>) -> Self {
-        Self::new(object, Level::Changed, how)
-    }
-
-    /// Creates a finding for an object that is left out.
-    pub(crate) fn missing(object: impl Into<String>, why: impl Into<String>) -> Self {
-        Self::new(object, Level::Missing, why)
-    }
-
-    /// Creates a finding for an object that the server will reject.
-    pub(crate) fn refused(object: impl Into<String>, why: impl Into<String>) -> Self {
-        Self::new(object, Level::Refused, why)
-    }
-
-    /// Creates a finding that blocks the whole restore.
-    pub(crate) fn blocks(
-        object: impl Into<String>,
-        why: impl Into<String>,
-        help: impl Into<String>,
-    ) -> Self {
-        Self::new(object, Level::Blocks, why).help(help)
-    }
-
-    /// Converts an error to a blocking finding.
+impl Restorer {
+    /// Plans a restore. This changes neither the server nor the cached state of jobs.
     ///
     /// # Errors
-    /// `fault` itself if it is not about the restore's feasibility, such as a lost connection.
-    pub(crate) fn of_fault(object: impl Into<String>, fault: Fault) -> Result<Self, Fault> {
-        let is_finding = matches!(
-            fault.code,
-            ErrorCode::InvalidArgument
-                | ErrorCode::NotFound
-                | ErrorCode::AlreadyExists
-                | ErrorCode::FailedPrecondition
-                | ErrorCode::NotCovered
-                | ErrorCode::Unsupported
-        );
-        if !is_finding {
-            return Err(fault);
+    /// Any error from the server or the layer reader, except those that mean that something cannot
+    /// be restored.
+    pub(super) async fn plan<'a>(
+        &self,
+        restore: &LoggedRestore,
+        selection: &'a Selection,
+        maintenance: &Session,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RestorePlan<'a>, Fault> {
+        let mut plan = RestorePlan {
+            target: TargetFacts::read(maintenance).await?,
+            globals: Vec::new(),
+            databases: Vec::new(),
+            findings: Vec::new(),
+        };
+        if plan.target.in_recovery {
+            let help = "restore into the primary";
+            plan.add(
+                None,
+                [Finding::blocks("the server", "it is a standby", help)],
+            );
+            return Ok(plan);
         }
-        Ok(Self {
-            help: fault.hint,
-            ..Self::new(object, Level::Blocks, fault.message)
-        })
+        if let Some(globals) = globals(restore, selection, layer_reader).await? {
+            let must_join = !plan.target.is_superuser
+                && restore.options.owners
+                && restore.job_options.globals != Scope::Only;
+            let owners = match must_join {
+                true => owners(selection, layer_reader).await?,
+                false => BTreeSet::new(),
+            };
+            let (statements, findings) =
+                plan_globals(maintenance, globals, &owners, &mut plan.target).await?;
+            plan.globals = statements;
+            plan.add(None, findings);
+        }
+        if restore.job_options.globals == Scope::Only {
+            return Ok(plan);
+        }
+        plan.add(None, missing_databases(restore, layer_reader)?);
+        let mut selected = selection.databases.iter();
+        if selected.any(|it| matches!(it.into, TargetDatabase::Existing(_)))
+            && let Err(fault) = self.tool(plan.target.major).await
+        {
+            plan.add(None, [Finding::of_fault("pg_dump", fault)?]);
+        }
+        let mut taken = BTreeSet::new();
+        for selected in &selection.databases {
+            let definitions = self.definitions(restore, selected, &plan.target, layer_reader);
+            let mut findings = match definitions.await {
+                Ok(definitions) if is_bare(restore, selected, &definitions.archive) => {
+                    // The database may have had tables that the backup could not read.
+                    plan.add(Some(&selected.name), selected.without.findings());
+                    continue;
+                }
+                Ok(definitions) => {
+                    let target = &plan.target;
+                    let planning =
+                        self.plan_database(restore, selected, &definitions, target, maintenance);
+                    let (contents, mut findings) = Box::pin(planning).await?;
+                    let large = of_large_objects(restore, selected, target, layer_reader);
+                    findings.extend(large.await?);
+                    plan.databases.push(PlannedDatabase {
+                        selected,
+                        definitions,
+                        contents,
+                    });
+                    findings
+                }
+                // A table inherits from one that is not restored.
+                Err(fault) if fault.code == ErrorCode::FailedPrecondition => {
+                    vec![Finding::of_fault(object(selected), fault)?]
+                }
+                Err(fault) => return Err(fault),
+            };
+            let twins = twins(selected, &mut taken);
+            overrule(&mut findings, twins);
+            findings.extend(short_lived_partitions::findings(selected)?);
+            plan.add(Some(&selected.name), findings);
+        }
+        Ok(plan)
     }
 
-    /// Adds a remedy.
-    #[must_use]
-    pub(crate) fn help(mut self, help: impl Into<String>) -> Self {
-        self.help = Some(help.into());
-        self
+    async fn plan_database(
+        &self,
+        restore: &LoggedRestore,
+        selected: &SelectedDatabase,
+        definitions: &DatabaseSchema,
+        target: &TargetFacts,
+        maintenance: &Session,
+    ) -> Result<(Contents, Vec<Finding>), Fault> {
+        let destination = self.destination_with_session(restore, selected, Some(maintenance));
+        let (contents, mut findings) = match destination.await? {
+            Destination::New(new) => {
+                let database = RestoredDatabase {
+                    facts: &selected.newest()?.catalog.facts,
+                    archive: &definitions.subset,
+                    name: &selected.name,
+                    options: &definitions.options,
+                    target,
+                };
+                let findings = match new.check_destination(maintenance).await {
+                    Ok(special) => database.findings(&self.target, special).await?,
+                    Err(fault) => {
+                        let taken = Finding::of_fault(object(selected), fault)?;
+                        let mut findings = database.findings(&self.target, None).await?;
+                        findings
+                            .retain(|it| it.object != taken.object || it.level == Level::Blocks);
+                        findings.insert(0, taken);
+                        findings
+                    }
+                };
+                (Contents::Database(Box::new(new)), findings)
+            }
+            Destination::Existing(tables) => {
+                let tables = tables.with_lookups(definitions.options.lookups.clone());
+                let plan = tables.plan(&definitions.subset, target).await?;
+                let findings = plan.findings.clone();
+                (Contents::Tables(Box::new((tables, plan))), findings)
+            }
+        };
+        if let TargetDatabase::New(Some(chosen)) = &selected.into {
+            let others = definitions.subset.entries.iter();
+            let others = others.filter(|it| it.label == "TABLE" && !chosen.contains(&it.oid));
+            let why = "a restored table depends on it";
+            let help = "restore that table too, skip foreign keys to it with skip_missing_foreign_keys, or restore its sequences without it with skip_missing_sequence_owners";
+            let others = others.map(|entry| Finding::blocks(entry.display_name(), why, help));
+            overrule(&mut findings, others);
+        }
+        overrule(&mut findings, definitions.differences.iter().cloned());
+        overrule(&mut findings, selected.without.findings());
+        overrule(&mut findings, lone_parents(selected, definitions));
+        overrule(&mut findings, lone_children(selected, definitions));
+        overrule(&mut findings, subscriptions(definitions));
+        let patterns = patterns::findings(restore, selected, definitions)?;
+        overrule(&mut findings, patterns);
+        Ok((contents, findings))
     }
 }
 
-/// Joins names into a comma-separated list.
-pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
-    let names = names.into_iter();
-    let names = names.map(|name| name.escape_debug().to_string());
-    names.collect::<Vec<_>>().join(", ")
+/// Returns a database's name as it appears in findings.
+fn object(selected: &SelectedDatabase) -> String {
+    format!("database {}", selected.name.escape_debug())
 }
 
-/// Merges `others` into `findings`, replacing findings about the same object. An omission outranks
-/// a difference, and a blocking finding outranks everything.
-pub(crate) fn overrule(findings: &mut Vec<Finding>, others: impl IntoIterator<Item = Finding>) {
-    let stands = |finding: &Finding, other: &Finding| match finding.level {
-        Level::Restored | Level::Changed => false,
-        Level::Remark | Level::Missing | Level::Refused => other.level != Level::Blocks,
-        Level::Blocks => true,
+/// Returns a finding for each object whose new name collides with another in the same restore.
+fn twins(selected: &SelectedDatabase, taken: &mut BTreeSet<[String; 3]>) -> Vec<Finding> {
+    let name = |schema: &str, name: &str| {
+        let names = [selected.name.as_str(), schema, name];
+        names.map(str::to_owned)
     };
-    let mut others = others.into_iter().peekable();
-    if others.peek().is_none() {
-        return;
-    }
-    let places = findings.iter().enumerate();
-    let places: BTreeMap<String, usize> = places
-        .map(|(place, finding)| (finding.object.clone(), place))
-        .collect();
-    for other in others {
-        let place = places.get(&other.object).copied();
-        match place.and_then(|place| findings.get_mut(place)) {
-            Some(finding) if stands(finding, &other) => {}
-            Some(finding) => *finding = other,
-            None => findings.push(other),
+    let places = match &selected.into {
+        TargetDatabase::New(_) => vec![(name("", ""), object(selected))],
+        TargetDatabase::Existing(tables) => {
+            let tables = tables.iter();
+            let tables = tables.map(|it| (name(&it.to_schema, &it.to_name), it.new_name()));
+            tables.collect()
         }
-    }
+    };
+    let twins = places.into_iter().filter_map(|(place, object)| {
+        let why = "another object in the backup would get the same name";
+        let help = "restore them one after the other, under different names";
+        (!taken.insert(place)).then(|| Finding::blocks(object, why, help))
+    });
+    twins.collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_difference_hides_nothing_that_matters_more() {
-        let changed = |object: &str| Finding::changed(object, "its owner does not exist");
-        let blocks = |object: &str| Finding::blocks(object, "why", "help");
-        let (used, refused) = (
-            Finding::remark("used", "is there"),
-            Finding::refused("r", "no"),
-        );
-        let mut findings = vec![
-            Finding::restored("a"),
-            blocks("b"),
-            used.clone(),
-            refused.clone(),
-        ];
-        overrule(&mut findings, ["a", "b", "used", "r", "new"].map(changed));
-        let expected = [changed("a"), blocks("b"), used, refused, changed("new")];
-        assert_eq!(findings, expected);
-        overrule(&mut findings, ["a", "r"].map(blocks));
-        let levels: Vec<Level> = findings.iter().map(|it| it.level).collect();
-        let (stops, differs) = (Level::Blocks, Level::Changed);
-        assert_eq!(levels, [stops, stops, Level::Remark, stops, differs]);
+/// Returns a finding for each partition or parent that is not restored although its counterpart is.
+/// Rows would otherwise be missing silently.
+fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Vec<Finding> {
+    let Some(chosen) = selected.chosen() else {
+        return Vec::new();
+    };
+    let entries = &definitions.archive.entries;
+    let is_table = |entry: &&Entry| matches!(entry.kind(), Kind::Table | Kind::ForeignTable);
+    let tables = entries.iter().filter(is_table);
+    let tables: BTreeMap<EntryId, &Entry> = tables.map(|entry| (entry.id, entry)).collect();
+    let mut lone: BTreeMap<EntryId, &Entry> = BTreeMap::new();
+    for attach in entries.iter().filter(|it| it.label == "TABLE ATTACH") {
+        let both = attach.needs.iter().filter_map(|id| tables.get(id).copied());
+        let (own, others): (Vec<_>, Vec<_>) = both.partition(|it| chosen.contains(&it.oid));
+        if !own.is_empty() {
+            lone.extend(others.into_iter().map(|other| (other.id, other)));
+        }
     }
+    let why = "it is the parent or a partition of a restored table";
+    let help = "name the partitioned table; also name its partitions if an older version took the backup and did not record them";
+    let lone = lone.values();
+    lone.map(|entry| Finding::blocks(entry.display_name(), why, help))
+        .collect()
+}
+
+/// Returns a finding for each restored table whose children by inheritance are not restored. A query
+/// of the table showed their rows too.
+fn lone_children(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Vec<Finding> {
+    let Some(chosen) = selected.chosen() else {
+        return Vec::new();
+    };
+    let by_id = definitions.archive.by_id();
+    let is_left =
+        |it: &&Entry| !chosen.contains(&it.oid) && !selected.without.relations.contains(&it.oid);
+    let heirs = definitions.archive.entries.iter();
+    let heirs =
+        heirs.filter(|it| it.kind() == Kind::Table && it.definition.contains("\nINHERITS ("));
+    let mut children: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for child in heirs.filter(is_left) {
+        let parents = child.needs.iter().filter_map(|id| by_id.get(id));
+        for parent in parents.filter(|it| it.is_table() && chosen.contains(&it.oid)) {
+            children
+                .entry(parent.display_name())
+                .or_default()
+                .push(&child.name);
+        }
+    }
+    let finding = |(parent, children): (String, Vec<&str>)| {
+        let why = format!(
+            "it is in tables that inherit from it, which are not restored: {}",
+            list(&children)
+        );
+        // Only the catalogs of TimescaleDB, which come with the whole database, make them its chunks.
+        let help = match children.iter().all(|it| it.starts_with("_hyper_")) {
+            true => {
+                "restore the whole database under another name, and copy the hypertable's rows from there"
+            }
+            false => "name those tables too, or restore the whole database",
+        };
+        Finding::missing(format!("a part of the rows of {parent}"), why).help(help)
+    };
+    children.into_iter().map(finding).collect()
+}
+
+/// Returns a finding for each subscription that is restored.
+fn subscriptions(definitions: &DatabaseSchema) -> Vec<Finding> {
+    let entries = definitions.subset.entries.iter();
+    let restored =
+        entries.filter(|it| it.label == "SUBSCRIPTION" && definitions.options.subscriptions);
+    let finding = |entry: &Entry| {
+        let how = format!(
+            "it is disabled, and names the original's replication slot: dropping it would drop that slot; \
+             in a copy, first run ALTER SUBSCRIPTION {} SET (slot_name = NONE)",
+            quote(&entry.name)
+        );
+        Finding::changed(entry.display_name(), how)
+    };
+    restored.map(finding).collect()
+}
+
+/// Returns the roles that own a restored database, or an object in one.
+async fn owners(
+    selection: &Selection,
+    layer_reader: &dyn LayerReader,
+) -> Result<BTreeSet<String>, Fault> {
+    let mut owners = BTreeSet::new();
+    for database in &selection.databases {
+        let newest = database.newest()?;
+        let archive = Archive::parse(
+            &layer_reader
+                .blob(newest.layer, &newest.catalog.schema)
+                .await?,
+        )?;
+        owners.extend(archive.entries.into_iter().filter_map(|entry| entry.owner));
+        owners.insert(newest.catalog.facts.owner.clone());
+    }
+    Ok(owners)
+}
+
+/// Returns the finding for large objects, which the schema does not list.
+async fn of_large_objects(
+    restore: &LoggedRestore,
+    selected: &SelectedDatabase,
+    target: &TargetFacts,
+    layer_reader: &dyn LayerReader,
+) -> Result<Option<Finding>, Fault> {
+    let count = selected.newest()?.catalog.large_objects.count;
+    if !matches!(selected.into, TargetDatabase::New(None))
+        || restore.options.schema_only
+        || count == 0
+    {
+        return Ok(None);
+    }
+    let object = format!("{count} large objects");
+    let mut owners = match restore.options.owners {
+        true => large_objects::owners(selected, layer_reader).await?,
+        false => BTreeSet::new(),
+    };
+    owners.retain(|owner| !target.roles.contains(owner));
+    let owners = listed(&owners);
+    Ok(Some(match restore.options.skip_missing_roles {
+        _ if owners.is_empty() => Finding::restored(object),
+        true => Finding::changed(
+            object,
+            format!("those whose owners do not exist will belong to the restoring role: {owners}"),
+        ),
+        false => {
+            let why = format!("some of their owners do not exist: {owners}");
+            Finding::blocks(object, why, MISSING_ROLE)
+        }
+    }))
+}
+
+/// Reads the roles, memberships and tablespaces. They are only restored with a whole source, and
+/// never by a restore test.
+async fn globals(
+    restore: &LoggedRestore,
+    selection: &Selection,
+    layer_reader: &dyn LayerReader,
+) -> Result<Option<Globals>, Fault> {
+    let is_wanted = restore.job_options.globals != Scope::Without
+        && restore.target == Target::Source
+        && !restore.into_existing
+        && restore.job_options.scratch.is_none();
+    let Some(database) = selection.databases.first().filter(|_| is_wanted) else {
+        return Ok(None);
+    };
+    let newest = database.newest()?;
+    let bytes = layer_reader
+        .blob(newest.layer, &newest.catalog.globals)
+        .await?;
+    from_json(&bytes).map(Some)
+}
+
+/// The databases that every server has. A restore of a whole source skips them if they are empty.
+pub(super) const OWN_DATABASES: [&str; 2] = ["postgres", "template1"];
+
+/// Whether a database is skipped because every server has it and it is empty.
+///
+/// A restore of only globals skips all databases.
+pub(super) fn is_bare(
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    archive: &Archive,
+) -> bool {
+    if restore.job_options.globals == Scope::Only {
+        return true;
+    }
+    restore.target == Target::Source
+        && OWN_DATABASES.contains(&database.name.as_str())
+        && database.relations.is_empty()
+        && archive.entries.iter().all(|entry| match entry.kind() {
+            Kind::Session | Kind::Database | Kind::Rights | Kind::Remark => true,
+            // Before version 15, `public` had a different owner than in a new database of later
+            // versions.
+            Kind::Schema => entry.name == "public",
+            // The backup's own publication.
+            Kind::Publication => entry.name.starts_with(OWN_PUBLICATIONS),
+            _ => false,
+        })
 }

@@ -1,7 +1,7 @@
 //! Finds the schema objects that depend on given ones.
 
-use super::archive::Archive;
-use super::entry::{Entry, EntryId, Kind};
+use super::pg_dump::archive::Archive;
+use super::pg_dump::entry::{Entry, EntryId, Kind};
 use std::collections::BTreeSet;
 
 impl Archive {
@@ -59,8 +59,8 @@ impl Archive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::Oid;
     use crate::schema::Section;
+    use crate::server::layout::Oid;
 
     fn entry(id: EntryId, label: &str, name: &str, needs: &[EntryId]) -> Entry {
         Entry {

@@ -1,11 +1,11 @@
 //! Chooses the search path for creating an object, so that its names resolve as they did at the
 //! source.
 
-use super::archive::Archive;
-use super::entry::{Entry, EntryId, Kind};
-use crate::expressions::{Expression, join_paths};
-use crate::globals::DatabaseFacts;
-use crate::layout::Oid;
+use super::pg_dump::archive::Archive;
+use super::pg_dump::entry::{Entry, EntryId, Kind};
+use crate::schema::expressions::{Expression, join_paths};
+use crate::schema::globals::DatabaseFacts;
+use crate::server::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Constructs that PostgreSQL prints without naming their operator.

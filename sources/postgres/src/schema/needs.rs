@@ -1,8 +1,8 @@
 //! Separates the dependencies of selected tables from objects that only their foreign keys need.
 
-use super::archive::Archive;
-use super::entry::{Entry, EntryId, Kind};
-use crate::layout::Oid;
+use super::pg_dump::archive::Archive;
+use super::pg_dump::entry::{Entry, EntryId, Kind};
+use crate::server::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Archive {

@@ -3,12 +3,12 @@
 //! Each phase keeps the archive's order, which pg_dump derived from the dependencies in
 //! `pg_depend`.
 
-use super::archive::Archive;
-use super::entry::{Entry, EntryId, Kind, Section};
 use super::lookup::{Lookup, Lookups};
+use super::pg_dump::archive::Archive;
+use super::pg_dump::entry::{Entry, EntryId, Kind, Section};
+use super::pg_dump::text;
 use super::statement::{self, TwoStepConstraint, UniqueConstraint};
-use super::text;
-use crate::identifier::{literal, qualified, quote};
+use crate::server::identifier::{literal, qualified, quote};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name prefix of our own publications, which are not restored.
@@ -389,7 +389,7 @@ fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::Oid;
+    use crate::server::layout::Oid;
 
     fn entry(id: EntryId, label: &str, section: Section, needs: &[EntryId]) -> Entry {
         Entry {

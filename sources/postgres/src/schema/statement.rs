@@ -2,8 +2,8 @@
 //! an index and a constraint on it. A foreign key is added without checking rows, then validated.
 //! Unrecognised statements run unchanged.
 
-use super::entry::{Entry, Kind};
-use crate::identifier::{literal, quote};
+use super::pg_dump::entry::{Entry, Kind};
+use crate::server::identifier::{literal, quote};
 
 /// A primary key or unique constraint, in two steps.
 #[derive(Debug, Clone, PartialEq, Eq)]

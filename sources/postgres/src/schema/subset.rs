@@ -1,8 +1,8 @@
 //! Selects the schema objects that given tables need.
 
-use super::archive::Archive;
-use super::entry::{Entry, EntryId, Kind, PG_CLASS};
-use crate::layout::Oid;
+use super::pg_dump::archive::Archive;
+use super::pg_dump::entry::{Entry, EntryId, Kind, PG_CLASS};
+use crate::server::layout::Oid;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 

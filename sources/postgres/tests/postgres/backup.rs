@@ -1,20 +1,20 @@
 //! Backs up a member as a job would. Spans run in any order and twice, settling is killed and
 //! retried, and layers are reassembled.
 
-mod busy;
+mod busy_server;
 mod chains;
 mod check;
 mod crashes;
 mod damage;
-mod harm;
 mod locks;
-mod noted;
+mod notes;
+mod obstacles;
 mod patterns;
+mod pitfalls;
+mod resource_limits;
 mod rights;
 mod schema;
-mod small;
+mod small_tables;
 mod standby;
 mod store;
 mod support;
-mod traps;
-mod trouble;

@@ -2,10 +2,10 @@
 //! what they need.
 
 mod backup;
+mod destination;
 mod exactness;
-mod member;
-mod member_restore;
 mod numbered;
 mod restore;
+mod server;
 mod servers;
 mod waiting;

@@ -4,7 +4,7 @@ use holdfast_types::Fault;
 
 use super::dictionary::{self, Dictionary, Size};
 use super::fields::{FieldBuffer, Fields};
-use super::recoded;
+use super::recodings;
 use super::shuffle::shuffle;
 use super::streams::{ColumnOutput, Compressor, SearchChoices, Stream, is_worthwhile};
 use super::words::{self, Words};
@@ -88,7 +88,7 @@ impl ColumnWriter {
         if encoder.dictionary.build(fields, Size::Small) {
             return dictionary::write(&mut encoder.dictionary, fields, output);
         }
-        if recoded::write_numbers(fields, &mut encoder.numbers, &mut encoder.bytes, output)? {
+        if recodings::write_numbers(fields, &mut encoder.numbers, &mut encoder.bytes, output)? {
             return Ok(());
         }
         if plan.has_large_dictionary != Some(false) {

@@ -8,7 +8,8 @@ use std::ops::Range;
 use super::assemble::assemble;
 use super::dictionary::Size;
 use super::index::min_rows_length;
-use super::recoded::{self, Recoding};
+use super::recodings;
+use super::recodings::Recoding;
 use super::words::{self, WordBuffers};
 use super::{
     BLOCK_SIZE, FORM, MAX_SHUFFLED_WIDTH, NULL, STREAM_ZSTD, TupleBlock, TupleIndex, TupleRows,
@@ -176,7 +177,7 @@ impl TupleDecoder {
         };
         if let Some(recoding) = recoding {
             let scratch = (stream, numbers);
-            let total = recoded::read(
+            let total = recodings::read(
                 recoding,
                 &mut source,
                 column,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::column::write_head;
 use super::decoder::BlockInput;
 use super::fields::Fields;
-use super::recoded::Recoding;
+use super::recodings::Recoding;
 use super::streams::{ColumnOutput, Stream};
 use super::{MAX_BLOCK_ROWS, column_too_long, unknown_encoding};
 use crate::wire::Encoder;

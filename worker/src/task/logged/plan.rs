@@ -5,7 +5,7 @@ use holdfast_types::{BackupSpec, DatabaseName, ErrorCode, Fault};
 use std::collections::BTreeMap;
 
 use super::layer_reader::backup_of;
-use super::noting::noting;
+use super::notes::noting;
 use crate::bounds::LOGGED_DEADLINE;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;

@@ -9,7 +9,7 @@ use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, Relation, RowCount};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::misused;
-use super::noting::tell;
+use super::notes::tell;
 use crate::task::backup_span::note;
 use crate::task::context::TaskContext;
 use crate::task::frontier::{Frontier, SpanProgress};

@@ -4,7 +4,7 @@
 use holdfast_types::{ErrorCode, Fault, RestoreSpec};
 
 use super::layer_reader::restore_of;
-use super::noting::noting;
+use super::notes::noting;
 use crate::bounds::LOGGED_DEADLINE;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;

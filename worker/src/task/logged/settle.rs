@@ -4,7 +4,7 @@ use holdfast_proto::SpanWork;
 use holdfast_types::{BackupSpec, KeyRange};
 
 use super::layer_reader::backup_of;
-use super::noting::noting;
+use super::notes::noting;
 use super::relation_of;
 use super::span_writer::SpanWriter;
 use crate::task::context::TaskContext;

@@ -1,6 +1,6 @@
 //! The benchmark's report.
 
-use holdfast_postgres::pages::PART_BYTES;
+use holdfast_postgres::log::pages::PART_BYTES;
 use holdfast_types::{ByteCount, Fault};
 use serde::Serialize;
 

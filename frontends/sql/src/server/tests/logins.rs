@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 use tokio_postgres::{Client, Config, NoTls};
 
-use super::far::far;
+use super::remote_net::far;
 use super::tls::{Authority, Tls};
 use super::users::TOKEN;
 use super::{Scene, TRUSTING, read_to_end, startup};

@@ -1,11 +1,11 @@
 //! Plans the outcome for a database and all its objects.
 
 use super::objects::{doubt, finding};
-use super::target::TargetFacts;
+use super::target_facts::TargetFacts;
 use super::trial::{try_objects, try_properties};
 use super::{Finding, Level, MISSING_ROLE};
-use crate::globals::DatabaseFacts;
 use crate::restore::Target;
+use crate::schema::globals::DatabaseFacts;
 use crate::schema::{Archive, Entry, EntryId, PlanOptions};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;

@@ -1,13 +1,13 @@
 //! Plans the outcome for roles, memberships and tablespaces.
 
 use super::Finding;
-use super::target::TargetFacts;
-use crate::globals::{GlobalStatement, Globals, Role};
-use crate::identifier::quote;
-use crate::restore::publish::without_secrets;
-use crate::restore::refused::{attempt, reason};
-use crate::session::Session;
-use crate::text_row::run;
+use super::target_facts::TargetFacts;
+use crate::restore::destination::fallbacks::{attempt, reason};
+use crate::restore::finish::publish::without_secrets;
+use crate::schema::globals::{GlobalStatement, Globals, Role};
+use crate::server::identifier::quote;
+use crate::server::session::Session;
+use crate::server::text_row::run;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 

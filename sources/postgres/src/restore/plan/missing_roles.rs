@@ -108,8 +108,8 @@ fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::Oid;
     use crate::schema::Section;
+    use crate::server::layout::Oid;
 
     fn entry(id: EntryId, label: &str, definition: &str, needs: &[EntryId]) -> Entry {
         Entry {

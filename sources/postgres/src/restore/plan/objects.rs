@@ -1,7 +1,7 @@
 //! Plans the outcome for one schema object.
 
 use super::database::RestoredDatabase;
-use super::target::TargetFacts;
+use super::target_facts::TargetFacts;
 use super::trial::TrialErrors;
 use super::{Finding, MISSING_ROLE};
 use crate::schema::{Entry, Kind, is_kept, mend};
@@ -276,8 +276,8 @@ fn access_method(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Findi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::Oid;
     use crate::schema::Section;
+    use crate::server::layout::Oid;
 
     fn roles_of(label: &str, definition: &str) -> Vec<String> {
         mentioned_roles(&Entry {

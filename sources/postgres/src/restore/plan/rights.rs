@@ -100,7 +100,7 @@ fn as_before(statement: &str, owner: Option<&str>) -> String {
 }
 
 /// Splits SQL into statements with their semicolons, plus any text after the last one.
-pub(in crate::restore) fn statements(definition: &str) -> Vec<&str> {
+pub(crate) fn statements(definition: &str) -> Vec<&str> {
     let mut open = None;
     definition
         .split_inclusive(|letter: char| match open {

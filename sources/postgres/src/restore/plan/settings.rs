@@ -2,11 +2,11 @@
 
 use super::trial::refusals;
 use super::{Finding, RestoredDatabase, listed};
-use crate::backslashes::STANDARD_STRINGS;
-use crate::globals::ResultSettings;
-use crate::identifier::literal;
 use crate::restore::Target;
+use crate::schema::globals::ResultSettings;
 use crate::schema::{Entry, Kind};
+use crate::server::backslashes::STANDARD_STRINGS;
+use crate::server::identifier::literal;
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 

@@ -3,14 +3,14 @@
 
 use super::database::RestoredDatabase;
 use super::{Finding, TargetFacts, overrule};
-use crate::identifier::{literal, qualified, quote};
-use crate::layout::Oid;
-use crate::lock_capacity::LockCapacity;
 use crate::restore::TableRestore;
-use crate::restore::schema_editor::{exists, names_in};
+use crate::restore::destination::schema_editor::{exists, names_in};
 use crate::schema::{Archive, Entry, EntryId, Kind};
-use crate::session::Session;
-use crate::text_row::ask;
+use crate::server::identifier::{literal, qualified, quote};
+use crate::server::layout::Oid;
+use crate::server::lock_capacity::LockCapacity;
+use crate::server::session::Session;
+use crate::server::text_row::ask;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,10 +25,10 @@ pub struct TablePlan {
     /// The outcome for each object.
     pub findings: Vec<Finding>,
     /// The tables and their dependencies, without the skipped objects.
-    pub(in crate::restore) archive: Archive,
+    pub(crate) archive: Archive,
     /// The schema and name of each sequence that neither exists nor is restored. Defaults that use
     /// them are left out.
-    pub(in crate::restore) missing_sequences: BTreeSet<(String, String)>,
+    pub(crate) missing_sequences: BTreeSet<(String, String)>,
 }
 
 /// Returns the server's lookup function for a possible dependency of tables, and its argument.

@@ -3,14 +3,14 @@
 
 use super::Finding;
 use super::database::RestoredDatabase;
-use super::target::TargetFacts;
-use crate::identifier::quote;
+use super::target_facts::TargetFacts;
 use crate::restore::Target;
-use crate::restore::publish::without_secrets;
-use crate::restore::refused::reason;
+use crate::restore::destination::fallbacks::reason;
+use crate::restore::finish::publish::without_secrets;
 use crate::schema::{Entry, EntryId, Kind};
-use crate::session::{Session, sql_state};
-use crate::text_row::run;
+use crate::server::identifier::quote;
+use crate::server::session::{Session, sql_state};
+use crate::server::text_row::run;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 use tokio_postgres::error::SqlState;

@@ -1,10 +1,10 @@
 //! Chains of layers.
 
 use futures::StreamExt;
-use holdfast_postgres::fold::{Fold, KeepVersions};
-use holdfast_postgres::layout::Lsn;
-use holdfast_postgres::member::catalog::Content;
-use holdfast_postgres::member::rows::{read_version_row, relation_range};
+use holdfast_postgres::layer::catalog::Content;
+use holdfast_postgres::layer::rows::{read_version_row, relation_range};
+use holdfast_postgres::log::fold::{Fold, KeepVersions};
+use holdfast_postgres::server::layout::Lsn;
 use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_source::LayerReader;
 use holdfast_source::LoggedSource;
@@ -47,9 +47,10 @@ INSERT INTO journal SELECT nextval('nth'), 'P', id, v, big FROM t;
 ";
 
 fn fields(row: &[u8], columns: usize) -> Vec<Option<Vec<u8>>> {
-    let tuple = holdfast_postgres::tuple::Tuple::parse(row.to_vec().into(), columns).expect("row");
+    let tuple =
+        holdfast_postgres::server::tuple::Tuple::parse(row.to_vec().into(), columns).expect("row");
     let field = |field| match field {
-        holdfast_postgres::tuple::Field::Value(bytes) => Some(bytes.to_vec()),
+        holdfast_postgres::server::tuple::Field::Value(bytes) => Some(bytes.to_vec()),
         _ => None,
     };
     tuple.fields().map(field).collect()
@@ -133,7 +134,7 @@ async fn layers_under_load_are_exact_at_their_ends() {
     }
     job.run(false).await.expect("a backup");
     job.compare(&[&database]).await;
-    let content = |layer: &Vec<holdfast_postgres::member::catalog::DatabaseCatalog>, name: &str| {
+    let content = |layer: &Vec<holdfast_postgres::layer::catalog::DatabaseCatalog>, name: &str| {
         let entries = layer[0].relations.iter();
         let mut entries = entries.filter(|entry| entry.layout.name == name);
         entries.next().expect("it is there").content.clone()
@@ -227,13 +228,13 @@ async fn every_commit_is_in_a_history() {
     let mut rows = state.rows();
     let mut found = 0;
     while let Some(entry) = rows.next_entry().expect("rows") {
-        if let holdfast_postgres::fold::Op::Put { row, .. } = &entry.op {
+        if let holdfast_postgres::log::fold::Op::Put { row, .. } = &entry.op {
             let id = entry.version.key.parts().next().map(<[u8]>::to_vec);
             if id == Some(7_i32.to_be_bytes().to_vec()) {
                 let v = row.fields().nth(1);
                 assert_eq!(
                     v,
-                    Some(holdfast_postgres::tuple::Field::Value(
+                    Some(holdfast_postgres::server::tuple::Field::Value(
                         &10_i32.to_be_bytes()
                     ))
                 );

@@ -1,6 +1,6 @@
 //! Tests of a member's preflight check.
 
-use holdfast_postgres::member::{Limits, PostgresMember};
+use holdfast_postgres::backup::{Limits, PostgresMember};
 use holdfast_postgres_testing::Server;
 use holdfast_source::{CheckLevel, LoggedSource, MemberCheck};
 

@@ -2,7 +2,7 @@
 //! call gives the same result.
 
 use bytes::Bytes;
-use holdfast_postgres::member::Limits;
+use holdfast_postgres::backup::Limits;
 use holdfast_postgres_testing::{Options, Proxy, Server, connect};
 use holdfast_source::{LoggedRelation, LoggedSource};
 use holdfast_types::{ErrorCode, Fault, KeyRange, Relation};

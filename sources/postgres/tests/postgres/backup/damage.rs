@@ -1,7 +1,7 @@
 //! Unreadable objects are skipped and reported. The layer contains everything else.
 
 use bytes::Bytes;
-use holdfast_postgres::member::Limits;
+use holdfast_postgres::backup::Limits;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{LoggedCompaction, LoggedSource, Notes, Steps};
 use holdfast_types::{

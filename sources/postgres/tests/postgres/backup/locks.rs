@@ -35,23 +35,26 @@ async fn more_tables_than_locks_are_told_of_and_leave_nothing() {
 
     let dsn = server.dsn(&database).parse().expect("a connection string");
     let env = holdfast_env::Env::system();
-    let purpose = holdfast_postgres::session::Purpose::Control;
-    let session = holdfast_postgres::session::Session::connect(&env, &dsn, purpose);
+    let purpose = holdfast_postgres::server::session::Purpose::Control;
+    let session = holdfast_postgres::server::session::Session::connect(&env, &dsn, purpose);
     let session = session.await.expect("a session");
-    let names = holdfast_postgres::hold::HoldNames::new("many", holdfast_postgres::layout::Oid(1));
+    let names = holdfast_postgres::log::hold::HoldNames::new(
+        "many",
+        holdfast_postgres::server::layout::Oid(1),
+    );
     let names = names.expect("names");
-    let relations = holdfast_postgres::catalog::read(&session)
+    let relations = holdfast_postgres::schema::system_catalog::read(&session)
         .await
         .expect("relations");
     let layouts: Vec<_> = relations.into_iter().map(|facts| facts.layout).collect();
-    let published = holdfast_postgres::hold::publish(&session, &names.publication, &layouts);
+    let published = holdfast_postgres::log::hold::publish(&session, &names.publication, &layouts);
     published.await.expect("published in pieces");
     let dropped = format!("DROP PUBLICATION {}", names.publication);
     assert!(
         server.try_psql(&database, &dropped).is_err(),
         "too many at once"
     );
-    let released = holdfast_postgres::hold::release(&session, &names).await;
+    let released = holdfast_postgres::log::hold::release(&session, &names).await;
     released.expect("dropped in pieces");
     let left = server.psql(&database, "SELECT count(*) FROM pg_publication");
     assert_eq!(left.trim(), "0");

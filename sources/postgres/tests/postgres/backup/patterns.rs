@@ -1,6 +1,6 @@
 //! Targets that match the current and future tables of a schema.
 
-use holdfast_postgres::member::catalog::RelationEntry;
+use holdfast_postgres::layer::catalog::RelationEntry;
 use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedBackup, LoggedSource};
 use holdfast_types::{ErrorCode, TableName, Target};

@@ -1,7 +1,7 @@
 //! An incremental copies its parent's schema only if no definition has changed.
 
 use bytes::Bytes;
-use holdfast_postgres::member::catalog::DatabaseCatalog;
+use holdfast_postgres::layer::catalog::DatabaseCatalog;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
 

@@ -1,7 +1,7 @@
 //! Standbys. Replay from the primary cancels their reads, and they lack the primary's slots.
 
 use bytes::Bytes;
-use holdfast_postgres::member::Limits;
+use holdfast_postgres::backup::Limits;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
 use holdfast_types::{ErrorCode, Relation};

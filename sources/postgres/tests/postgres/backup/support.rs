@@ -3,16 +3,16 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use holdfast_env::Env;
-use holdfast_postgres::copy::CopyReader;
-use holdfast_postgres::dsn::Dsn;
-use holdfast_postgres::key::Key;
-use holdfast_postgres::layout::Layout;
-use holdfast_postgres::member::catalog::{Content, DatabaseCatalog, RelationEntry, relation_id};
-use holdfast_postgres::member::rows::{read_final_row, relation_range};
-use holdfast_postgres::member::{Limits, PostgresMember};
-use holdfast_postgres::pages::copy_statement;
-use holdfast_postgres::session::{Purpose, Session};
-use holdfast_postgres::tuple::Tuple;
+use holdfast_postgres::backup::{Limits, PostgresMember};
+use holdfast_postgres::layer::catalog::{Content, DatabaseCatalog, RelationEntry, relation_id};
+use holdfast_postgres::layer::rows::{read_final_row, relation_range};
+use holdfast_postgres::log::key::Key;
+use holdfast_postgres::log::pages::copy_statement;
+use holdfast_postgres::server::copy::CopyReader;
+use holdfast_postgres::server::dsn::Dsn;
+use holdfast_postgres::server::layout::Layout;
+use holdfast_postgres::server::session::{Purpose, Session};
+use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::Server;
 use holdfast_source::{Change, LayerReader, LoggedBackup, LoggedRelation, LoggedSource, Notes};
 use holdfast_types::{
@@ -318,8 +318,10 @@ impl Job {
                 for row in batch.expect("rows") {
                     let entry = read_final_row(&row, layout).expect("a row");
                     match entry.op {
-                        holdfast_postgres::fold::Op::Delete => by_key.remove(&entry.version.key),
-                        holdfast_postgres::fold::Op::Put { row, .. } => {
+                        holdfast_postgres::log::fold::Op::Delete => {
+                            by_key.remove(&entry.version.key)
+                        }
+                        holdfast_postgres::log::fold::Op::Put { row, .. } => {
                             by_key.insert(entry.version.key, vec![row.bytes().clone()])
                         }
                     };
@@ -347,7 +349,7 @@ impl Job {
             .await
             .expect("a session");
         let mut state = State::new();
-        for facts in holdfast_postgres::catalog::read(&control)
+        for facts in holdfast_postgres::schema::system_catalog::read(&control)
             .await
             .expect("relations")
         {

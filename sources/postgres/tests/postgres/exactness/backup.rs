@@ -1,15 +1,15 @@
 //! Takes a backup as the product does, and reassembles it as a restore does.
 
 use holdfast_env::Env;
-use holdfast_postgres::changes::{ChangeStream, WindowRequest, wait_until_flushed};
-use holdfast_postgres::copy::CopyReader;
-use holdfast_postgres::fixup::{SnapshotRelation, fix_up, replaced};
-use holdfast_postgres::fold::{Fold, KeepVersions, NetChanges, Op, Sorter};
-use holdfast_postgres::key::Key;
-use holdfast_postgres::layout::{Layout, Lsn, Oid};
-use holdfast_postgres::pages::{OpenOutcome, PageRange, open_range};
-use holdfast_postgres::session::Session;
-use holdfast_postgres::tuple::Tuple;
+use holdfast_postgres::backup::settle::fixup::{SnapshotRelation, fix_up, replaced};
+use holdfast_postgres::log::changes::{ChangeStream, WindowRequest, wait_until_flushed};
+use holdfast_postgres::log::fold::{Fold, KeepVersions, NetChanges, Op, Sorter};
+use holdfast_postgres::log::key::Key;
+use holdfast_postgres::log::pages::{OpenOutcome, PageRange, open_range};
+use holdfast_postgres::server::copy::CopyReader;
+use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::session::Session;
+use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::{Server, connect};
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,13 +1,13 @@
 //! Test helpers for reading a database's layouts, snapshots and rows.
 
 use holdfast_env::Env;
-use holdfast_postgres::copy::CopyRows;
-use holdfast_postgres::exact::import;
-use holdfast_postgres::key::Key;
-use holdfast_postgres::layout::{Column, FileNode, Handling, Layout, Oid};
-use holdfast_postgres::pages::select_list;
-use holdfast_postgres::session::{Purpose, Session};
-use holdfast_postgres::tuple::Tuple;
+use holdfast_postgres::log::key::Key;
+use holdfast_postgres::log::pages::select_list;
+use holdfast_postgres::log::snapshot::import;
+use holdfast_postgres::server::copy::CopyRows;
+use holdfast_postgres::server::layout::{Column, FileNode, Handling, Layout, Oid};
+use holdfast_postgres::server::session::{Purpose, Session};
+use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The fix-up finds rows by keys of every type, byte for byte.
 
-use holdfast_postgres::fold::KeepVersions;
+use holdfast_postgres::log::fold::KeepVersions;
 use holdfast_postgres_testing::{Server, connect};
 use std::collections::BTreeSet;
 

@@ -1,11 +1,11 @@
 //! Seeded workloads.
 
-use holdfast_postgres::changes::Event;
-use holdfast_postgres::fold::{DEFAULT_MEMORY, Fold, KeepVersions};
-use holdfast_postgres::key::Key;
-use holdfast_postgres::layout::{Lsn, Oid};
-use holdfast_postgres::session::Session;
-use holdfast_postgres::tuple::Tuple;
+use holdfast_postgres::log::changes::Event;
+use holdfast_postgres::log::fold::{DEFAULT_MEMORY, Fold, KeepVersions};
+use holdfast_postgres::log::key::Key;
+use holdfast_postgres::server::layout::{Lsn, Oid};
+use holdfast_postgres::server::session::Session;
+use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::{Options, Server, Version};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -226,7 +226,9 @@ async fn finish(chain: &Chain, from: Lsn, base: &Base, random: &mut StdRng) -> (
 /// Returns whether no relation was truncated since the session's snapshot.
 async fn is_whole(chain: &Chain, session: &Session) -> bool {
     for layout in chain.planned.values() {
-        if let Err(fault) = holdfast_postgres::fixup::check_file_node(session, layout).await {
+        if let Err(fault) =
+            holdfast_postgres::backup::settle::fixup::check_file_node(session, layout).await
+        {
             assert!(needs_new_snapshot(&fault), "{fault}");
             return false;
         }

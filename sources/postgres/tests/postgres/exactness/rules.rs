@@ -1,11 +1,11 @@
 //! One deterministic test for each correctness rule. Each shows the damage without the rule, and
 //! that the rule prevents it.
 
-use holdfast_postgres::changes::ChangePosition;
-use holdfast_postgres::fixup::{check_file_node, fix_up, must_be_read_whole};
-use holdfast_postgres::fold::{KeepVersions, LastTruncation, NetChanges, Op, Sorter};
-use holdfast_postgres::layout::{Layout, Lsn, Oid};
-use holdfast_postgres::pages::{LayoutChange, OpenOutcome, PageRange, open_range, open_whole};
+use holdfast_postgres::backup::settle::fixup::{check_file_node, fix_up, must_be_read_whole};
+use holdfast_postgres::log::changes::ChangePosition;
+use holdfast_postgres::log::fold::{KeepVersions, LastTruncation, NetChanges, Op, Sorter};
+use holdfast_postgres::log::pages::{LayoutChange, OpenOutcome, PageRange, open_range, open_whole};
+use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
 use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_types::ErrorCode;
 use std::collections::BTreeSet;
@@ -513,7 +513,7 @@ async fn only_the_last_truncation_explains_a_file_node() {
     let (chain, _client) = mover("explain").await;
     let planned = chain.layout("m");
     let moved = Layout {
-        file_node: holdfast_postgres::layout::FileNode(planned.file_node.0 + 1),
+        file_node: holdfast_postgres::server::layout::FileNode(planned.file_node.0 + 1),
         ..Layout::clone(planned)
     };
     let truncated = |xid, is_followed| LastTruncation {

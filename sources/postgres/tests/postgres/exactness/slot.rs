@@ -1,8 +1,8 @@
 //! Slots with exported snapshots.
 
 use holdfast_env::Env;
-use holdfast_postgres::layout::Lsn;
-use holdfast_postgres::replication::ReplicationSession;
+use holdfast_postgres::server::layout::Lsn;
+use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres_testing::Server;
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ async fn windows_that_meet_tile_the_history() {
         let mut stream = chain.stream(window).await;
         let mut commits = Vec::new();
         while let Some(event) = stream.stream.next().await.expect("events") {
-            if let holdfast_postgres::changes::Event::Commit(transaction) = event {
+            if let holdfast_postgres::log::changes::Event::Commit(transaction) = event {
                 commits.push(transaction.commit);
             }
         }
@@ -105,9 +105,11 @@ async fn a_commit_that_hangs_before_the_slot_is_waited_for() {
 
     let planned = layouts(&watcher, &["m"]).await;
     let layout = planned.values().next().expect("m");
-    let updated = |row: &(_, holdfast_postgres::tuple::Tuple)| {
+    let updated = |row: &(_, holdfast_postgres::server::tuple::Tuple)| {
         let n = row.1.fields().nth(1);
-        n == Some(holdfast_postgres::tuple::Field::Value(&77i32.to_be_bytes()))
+        n == Some(holdfast_postgres::server::tuple::Field::Value(
+            &77i32.to_be_bytes(),
+        ))
     };
     let reader = session(server, &database, None).await;
     assert!(

@@ -1,0 +1,218 @@
+//! Follows the change log of one database.
+//!
+//! Each round picks an end position, reads the changes up to it, and then describes the database.
+//! Definitions are not in the change log. If the description equals a layer's, nothing was altered
+//! between that layer and the round's end, so the log is all that happened.
+
+mod feed;
+mod last_changes;
+mod observer;
+mod rest;
+mod visibility;
+pub(super) mod waiting_backup;
+
+use async_trait::async_trait;
+use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow};
+use holdfast_types::{ErrorCode, Fault, RelationId, Timestamp};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use self::rest::rest;
+use super::PostgresMember;
+use super::settle::clock;
+use crate::layer::catalog::split_relation_id;
+use crate::layer::gaps::{BaseState, GapReport};
+use crate::log::changes::wait_until_flushed;
+use crate::log::hold;
+use crate::log::snapshot::log_end;
+use crate::server::layout::{Lsn, Oid};
+use crate::server::session::Session;
+use feed::{Feed, RoundSummary};
+use observer::Observer;
+use visibility::{OpenWriters, wait_for_logged};
+
+/// The bytes of WAL that one round covers at most, so that a follower that is far behind makes
+/// progress durable on its way.
+const STEP: u64 = 256 << 20;
+
+/// The number of times that one round reads the log at most. It reads again after it finds a table
+/// gone, because that table's last changes may follow the end that it chose before.
+const MAX_READS: u32 = 3;
+
+/// Follows one database over a control session and a feed.
+struct Follower {
+    request: LoggedFollow,
+    base: BaseState,
+    session: Session,
+    feed: Feed,
+    observer: Observer,
+    writers: OpenWriters,
+    /// The end of the previous round.
+    position: Lsn,
+    /// The gaps, until the description or the base changes.
+    gaps: Option<GapReport>,
+}
+
+/// See [`holdfast_source::LoggedSource::timeline`].
+pub(crate) async fn timeline(
+    member: &PostgresMember,
+    database: RelationId,
+    layer_reader: &dyn LayerReader,
+) -> Result<u32, Fault> {
+    let base = BaseState::read(&member.env, database, layer_reader).await?;
+    Ok(base.catalog.timeline)
+}
+
+/// See [`holdfast_source::LoggedSource::follow`].
+pub(crate) async fn start(
+    member: &PostgresMember,
+    request: &LoggedFollow,
+    layer_reader: &dyn LayerReader,
+) -> Result<Box<dyn LogFollower>, Fault> {
+    let base = BaseState::read(&member.env, request.database, layer_reader).await?;
+    let database = split_relation_id(request.database).0;
+    let names = member.hold_names(request.hold, database)?;
+    let session = member.control(&base.catalog.facts.name).await?;
+    check_database(&session, database).await?;
+    let position = Lsn(request.start);
+    let opening = Feed::open(member, &session, &base.catalog, names.clone(), position);
+    let feed = Box::pin(opening).await?;
+    Ok(Box::new(Follower {
+        observer: Observer::new(&base.catalog, names, request.job_options.globals),
+        request: request.clone(),
+        base,
+        session,
+        feed,
+        writers: OpenWriters::default(),
+        position,
+        gaps: None,
+    }))
+}
+
+/// Checks that the session is in the chain's database, on a primary.
+async fn check_database(session: &Session, database: Oid) -> Result<(), Fault> {
+    if session.info().in_recovery {
+        let message = "the address leads to a standby, and the log is kept on the primary";
+        return Err(Fault::new(ErrorCode::Unavailable, message));
+    }
+    let sql =
+        "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
+    match Oid(session.query_one(sql, &[]).await?.get(0)) == database {
+        true => Ok(()),
+        false => Err(Fault::new(
+            ErrorCode::NotFound,
+            "the database was dropped, and another one has its name",
+        )),
+    }
+}
+
+/// How far a read of the log got.
+struct ReadEnd {
+    /// The server's time before the end was chosen.
+    now: Timestamp,
+    is_behind: bool,
+    /// The position before which all commits are visible.
+    visible_before: Lsn,
+}
+
+impl Follower {
+    /// Reads the log to its current end, or for one step. Waits until those commits are visible.
+    async fn read_log(
+        &mut self,
+        sink: &mut dyn LogSink,
+        read: &mut RoundSummary,
+    ) -> Result<ReadEnd, Fault> {
+        let session = &self.session;
+        // Read the clock first, so that every commit acknowledged by then precedes the end.
+        let now = clock(session).await?;
+        let server_end = log_end(session).await?.max(self.position);
+        let open = hold::writers(session).await?.into_iter();
+        let open: BTreeSet<u32> = open.map(|writer| writer.xid).collect();
+        self.writers.update(server_end, &open);
+        // Unflushed log can be lost in a crash, and other records then take its positions.
+        wait_until_flushed(session, server_end).await?;
+
+        let end = server_end.min(self.position.plus(STEP));
+        let reading = (self.feed).read(session, self.position..end, &open, sink, read);
+        Box::pin(reading).await?;
+        self.position = end;
+        let waiting = Box::pin(wait_for_logged(session, open, &read.open_committed));
+        let remaining = self.feed.keep_alive_during(waiting).await??;
+        Ok(ReadEnd {
+            now,
+            is_behind: end < server_end,
+            visible_before: self.writers.visible_before(&remaining),
+        })
+    }
+}
+
+#[async_trait]
+impl LogFollower for Follower {
+    async fn rebase(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
+        let env = self.base.env.clone();
+        let base = BaseState::read(&env, self.request.database, layer_reader).await?;
+        if base.catalog.timeline != self.base.catalog.timeline {
+            let message = "the chain continues on a promoted standby";
+            return Err(Fault::new(ErrorCode::Unavailable, message));
+        }
+        self.base = base;
+        self.gaps = None;
+        Ok(())
+    }
+
+    async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
+        let (mut read, mut reads) = (RoundSummary::default(), 0);
+        let read_end = loop {
+            let read_end = Box::pin(self.read_log(sink, &mut read)).await?;
+            let describing = Box::pin(self.observer.describe(&self.session));
+            let has_lost_table = self.feed.keep_alive_during(describing).await??;
+            reads += 1;
+            if !has_lost_table || read_end.is_behind || reads == MAX_READS {
+                break read_end;
+            }
+        };
+        let (session, changes) = (&self.session, &mut self.feed.last_changes);
+        let base = &self.base.catalog;
+        let ending = (self.observer).end_round(session, base, &read_end, &changes.times);
+        let observation = Box::pin(ending).await?;
+        let relations = &self.observer.description().schema.relations;
+        changes.end_round(|table| relations.contains_key(&table));
+
+        let known = self
+            .gaps
+            .take()
+            .filter(|_| !observation.has_new_description);
+        let gaps = match known {
+            Some(gaps) => gaps,
+            None => GapReport::of(&self.base, self.observer.description(), &self.request)?,
+        };
+        let is_quiet = read.transactions == 0
+            && observation.is_unchanged
+            && !waiting_backup::is_awaited(session).await?;
+        let round = LogRound {
+            end: self.position.0,
+            until: match read_end.is_behind {
+                // An earlier time ends before one of these commits.
+                true => Timestamp::from_micros(read.latest.as_micros().saturating_sub(1)),
+                false => read_end.now,
+            },
+            is_behind: read_end.is_behind,
+            is_quiet,
+            description: observation.description,
+            details: observation.details,
+            gaps: gaps.objects.clone(),
+            dropped: self.observer.dropped(),
+            needs_layer: gaps.needs_layer,
+        };
+        self.gaps = Some(gaps);
+        Ok(round)
+    }
+
+    async fn rest(&mut self, duration: Duration) -> Result<(), Fault> {
+        rest(&self.session, &mut self.feed, duration).await
+    }
+
+    async fn confirm(&mut self, end: u64) -> Result<(), Fault> {
+        self.feed.confirm(&self.session, Lsn(end)).await
+    }
+}

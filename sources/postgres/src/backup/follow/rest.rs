@@ -1,0 +1,53 @@
+//! Waits between two rounds, and gives way to a statement that needs the database for itself.
+//!
+//! `DROP DATABASE` fails at once if a slot of the database is in use. So the follower holds the
+//! weakest lock on the database, which makes the statement wait until the slot is free. The lock's
+//! transaction has neither an id nor a snapshot, and therefore does not hold back vacuum.
+
+use holdfast_types::{ErrorCode, Fault};
+use std::time::Duration;
+
+use super::feed::Feed;
+use crate::server::session::Session;
+
+/// The interval at which a follower looks whether it is in the way. New connections wait behind such
+/// a statement, and it waits 5 s for the others to leave.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The timeout ends the transaction of a frozen follower.
+const LOCK_DATABASE: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '10s';
+    SELECT FROM pg_catalog.pg_get_object_address('database', ARRAY[pg_catalog.current_database()::text], '{}')";
+
+/// Finds a statement that drops, renames, copies or moves the database. The follower's next
+/// connection waits for its end.
+const DATABASE_IS_WANTED: &str = "SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.objid
+    WHERE l.locktype = 'object' AND l.classid = 'pg_catalog.pg_database'::pg_catalog.regclass
+      AND l.mode IN ('ShareLock', 'AccessExclusiveLock') AND d.datname = pg_catalog.current_database()";
+
+/// Keeps the feed alive for `duration`. `control` must be outside a transaction.
+///
+/// # Errors
+/// `Unavailable` if the follower must disconnect. That includes a shutdown of the server, which
+/// waits for the WAL sender.
+pub(super) async fn rest(
+    control: &Session,
+    feed: &mut Feed,
+    duration: Duration,
+) -> Result<(), Fault> {
+    let mut left = duration;
+    loop {
+        control.execute(LOCK_DATABASE).await?;
+        let pause = left.min(CHECK_INTERVAL);
+        feed.keep_alive_during(tokio::time::sleep(pause)).await?;
+        if !control.query(DATABASE_IS_WANTED, &[]).await?.is_empty() {
+            feed.release_slot(control).await?;
+            let message = "a statement needs the database for itself, and the follower yields";
+            return Err(Fault::new(ErrorCode::Unavailable, message));
+        }
+        control.execute("COMMIT").await?;
+        left -= pause;
+        if left.is_zero() {
+            return Ok(());
+        }
+    }
+}

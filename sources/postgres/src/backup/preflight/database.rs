@@ -1,0 +1,241 @@
+//! Checks a database: access, the privilege to publish, large objects and relations.
+
+use holdfast_env::Env;
+use holdfast_types::{Fault, TableName, Target, TargetIndex};
+use std::collections::BTreeSet;
+
+use super::report::{DatabaseReport, Finding, Severity, about_database};
+use super::{Request, relation};
+use crate::log::hold::{PREFIX, try_publishing};
+use crate::schema::sequences;
+use crate::schema::system_catalog;
+use crate::schema::system_catalog::Database;
+use crate::server::dsn::Dsn;
+use crate::server::identifier::quote;
+use crate::server::layout::Layout;
+use crate::server::lock_capacity::LockCapacity;
+use crate::server::session::{Purpose, Session};
+
+pub(super) async fn look(
+    env: &Env,
+    dsn: &Dsn,
+    database: &Database,
+    request: &Request,
+    reuse: &(dyn Fn(Session) + Sync),
+) -> Result<DatabaseReport, Fault> {
+    let mut report = DatabaseReport {
+        name: database.name.clone(),
+        findings: Vec::new(),
+        relations: Vec::new(),
+    };
+    let about = about_database(&database.name);
+    let name = quote(&database.name);
+    let role = quote(&dsn.user);
+    if !database.allows_connections {
+        report.findings.push(
+            Finding::new(Severity::Blocks, about, "it accepts no connections")
+                .mend(format!("ALTER DATABASE {name} ALLOW_CONNECTIONS true;")),
+        );
+        return Ok(report);
+    }
+    if !database.may_connect {
+        report.findings.push(
+            Finding::new(Severity::Blocks, about, "the role may not connect to it")
+                .mend(format!("GRANT CONNECT ON DATABASE {name} TO {role};")),
+        );
+        return Ok(report);
+    }
+    if !database.may_create {
+        report.findings.push(
+            Finding::new(
+                Severity::NoLog,
+                about.clone(),
+                "the role may not create a publication in it",
+            )
+            .mend(format!("GRANT CREATE ON DATABASE {name} TO {role};")),
+        );
+    }
+    if database.encoding == "SQL_ASCII" {
+        report.findings.push(Finding::new(
+            Severity::Note,
+            about.clone(),
+            "its encoding is SQL_ASCII: text is backed up byte for byte",
+        ));
+    }
+    let dsn = dsn.with_database(&database.name);
+    match inside(env, &dsn, database, request, &mut report).await {
+        Ok(session) => reuse(session),
+        // This SQLSTATE is the only sign of catalog names that are not UTF-8, before they are read.
+        Err(fault) if fault.message.contains("22021") => report.findings.push(
+            Finding::new(
+                Severity::Blocks,
+                about,
+                "a name in its catalogs is not valid UTF-8",
+            )
+            .mend("rename the object"),
+        ),
+        Err(fault) if fault.is_retryable() => return Err(fault),
+        Err(fault) => report.findings.push(Finding::new(
+            Severity::Blocks,
+            about,
+            format!("it cannot be looked at: {}", fault.message),
+        )),
+    }
+    Ok(report)
+}
+
+async fn inside(
+    env: &Env,
+    dsn: &Dsn,
+    database: &Database,
+    request: &Request,
+    report: &mut DatabaseReport,
+) -> Result<Session, Fault> {
+    let session = Session::connect(env, dsn, Purpose::Control).await?;
+    session
+        .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        .await?;
+    let row = session
+        .query_one(
+            "SELECT count(*), count(*) FILTER (WHERE NOT pg_catalog.pg_has_role(m.lomowner, 'USAGE'))
+             FROM pg_catalog.pg_largeobject_metadata m",
+            &[],
+        )
+        .await?;
+    let (objects, foreign): (i64, i64) = (row.get(0), row.get(1));
+    let superuser = session.info().superuser;
+    if objects > 0 {
+        report.findings.push(Finding::new(
+            Severity::Note,
+            "large objects",
+            format!(
+                "{objects} are copied whole by every backup: logical decoding does not report \
+                 their changes"
+            ),
+        ));
+    }
+    if foreign > 0 && !superuser {
+        report.findings.push(
+            Finding::new(
+                Severity::Warning,
+                "large objects",
+                format!("{foreign} belong to other roles, and may not be readable"),
+            )
+            .mend(format!(
+                "ALTER ROLE {} SET lo_compat_privileges = on; -- as a superuser",
+                quote(&dsn.user)
+            )),
+        );
+    }
+    report.findings.extend(publications(&session).await?);
+    let locks = locks(&session, &report.name, request.has_exclusions).await?;
+    report.findings.extend(locks);
+    let is_new = !request.continued.contains(&database.oid);
+    let is_copied = |layout: &Layout| is_new || !layout.is_published();
+    for facts in system_catalog::read_measuring(&session, is_copied).await? {
+        report.relations.push(relation::look(&session, facts));
+    }
+    sequences(&session, &request.target, report).await?;
+    session.execute("COMMIT").await?;
+    if is_new && database.may_create && !session.info().in_recovery {
+        report
+            .findings
+            .extend(event_triggers(&session, &database.name).await?);
+    }
+    Ok(session)
+}
+
+/// Checks that no event trigger prevents a publication.
+async fn event_triggers(session: &Session, database: &str) -> Result<Option<Finding>, Fault> {
+    Ok(try_publishing(session).await?.map(|fault| {
+        let what = format!("an event trigger rejects publications: {}", fault.message);
+        Finding::new(Severity::NoLog, about_database(database), what)
+            .mend("make the trigger's function return at once if tg_tag LIKE '% PUBLICATION'")
+    }))
+}
+
+/// Reports Holdfast publications that no slot reads.
+async fn publications(session: &Session) -> Result<Vec<Finding>, Fault> {
+    if session.info().in_recovery {
+        // The slots are on the primary.
+        return Ok(Vec::new());
+    }
+    let rows = session
+        .query(
+            "SELECT p.pubname::text FROM pg_catalog.pg_publication p
+             JOIN pg_catalog.pg_database d ON d.datname = pg_catalog.current_database()
+             WHERE pg_catalog.starts_with(p.pubname::text, $1)
+               AND NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots s WHERE s.slot_name::text = p.pubname || '_' || d.oid)
+             ORDER BY 1",
+            &[&PREFIX],
+        )
+        .await?;
+    let findings = rows.iter().map(|row| {
+        let name: String = row.get(0);
+        let what = "it is orphaned: the replication slot that used it is gone";
+        Finding::new(Severity::Note, format!("publication {name}"), what)
+            .mend(format!("DROP PUBLICATION {};", quote(&name)))
+    });
+    Ok(findings.collect())
+}
+
+/// Checks that the server can hold the locks of `pg_dump`, which locks every table until it ends.
+/// With exclusions it needs fewer, so a shortage is only a warning.
+async fn locks(
+    session: &Session,
+    database: &str,
+    has_exclusions: bool,
+) -> Result<Option<Finding>, Fault> {
+    const TABLES: &str = "SELECT count(*) FROM pg_catalog.pg_class c
+        WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384";
+    let tables: i64 = session.query_one(TABLES, &[]).await?.get(0);
+    let capacity = LockCapacity::read(session).await?;
+    if tables <= capacity.locks {
+        return Ok(None);
+    }
+    let (severity, about) = match tables / 2 > capacity.locks && !has_exclusions {
+        true => (Severity::Blocks, about_database(database)),
+        false => (Severity::Warning, "locks".to_owned()),
+    };
+    let finding = Finding::new(
+        severity,
+        about,
+        format!(
+            "pg_dump locks all {tables} tables at once, but the server guarantees only {} locks",
+            capacity.locks
+        ),
+    );
+    Ok(Some(finding.mend(capacity.mend(tables))))
+}
+
+/// Reports the unreadable sequences that are covered themselves or serve a covered table.
+async fn sequences(
+    session: &Session,
+    target: &Target,
+    report: &mut DatabaseReport,
+) -> Result<(), Fault> {
+    let covered = report.covered(target);
+    let tables: BTreeSet<String> = covered.map(|it| it.layout.display_name()).collect();
+    let target = TargetIndex::of(target);
+    for facts in sequences::list(session).await? {
+        let own = TableName {
+            database: report.name.clone(),
+            table: facts.display_name(),
+        };
+        if !target.covers(&own) && !facts.serves(|table| tables.contains(table)) {
+            continue;
+        }
+        let (schema, name) = facts.name();
+        let role = &session.info().user;
+        let of = ("SEQUENCE", schema, name);
+        report
+            .findings
+            .extend(relation::missing(of, facts.schema, facts.select, role));
+        if facts.is_elsewhere {
+            let what = "it is unlogged, so only the primary has its value: it restarts when restored from a backup of a standby";
+            let finding = Finding::new(Severity::Warning, facts.display_name(), what);
+            report.findings.push(finding);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,188 @@
+//! Checks whether a relation is fully readable, and how its rows are backed up.
+
+use super::report::{Finding, RelationReport, Severity};
+use crate::schema::system_catalog::RelationFacts;
+use crate::server::identifier::{qualified, quote};
+use crate::server::layout::{DefinitionReason, Handling, WholeReason};
+use crate::server::session::Session;
+
+/// The size in bytes from which a full copy causes a warning. Copying holds the final snapshot for
+/// about a minute per few GiB.
+const LARGE_BYTES: u64 = 1 << 30;
+
+pub(super) fn look(session: &Session, facts: RelationFacts) -> RelationReport {
+    let mut findings = Vec::new();
+    let role = &session.info().user;
+    findings.extend(rights(&facts, role));
+    if facts.layout.handling.has_rows() {
+        let layout = &facts.layout;
+        let is_hidden = facts.access.row_security;
+        findings.extend(is_hidden.then(|| hidden(&layout.schema, &layout.name, role)));
+        columns(&facts, &mut findings);
+    }
+    if facts.layout.handling == Handling::Definition(DefinitionReason::UnloggedOnStandby) {
+        findings.push(Finding::new(
+            Severity::Warning,
+            facts.layout.display_name(),
+            "it is unlogged, so only the primary has its rows: it is empty when restored from a backup of a standby",
+        ));
+    }
+    if let Handling::Whole(reason) = facts.layout.handling {
+        findings.push(whole(&facts, reason, &session.info().user));
+    }
+    if facts.has_children {
+        findings.push(note(
+            &facts,
+            "other tables inherit from it; each is copied separately",
+        ));
+    }
+    RelationReport {
+        bytes: facts.total_bytes,
+        heap_bytes: facts.heap_bytes,
+        partition_of: facts.partition_of,
+        layout: facts.layout,
+        findings,
+    }
+}
+
+fn note(facts: &RelationFacts, message: impl Into<String>) -> Finding {
+    Finding::new(Severity::Note, facts.layout.display_name(), message)
+}
+
+/// Reports the privileges that the role lacks to read a table and dump its definition. pg_dump
+/// locks each table that it dumps, including partitioned ones.
+fn rights(facts: &RelationFacts, role: &str) -> Vec<Finding> {
+    let is_locked = match facts.layout.handling {
+        Handling::Keyed | Handling::Whole(_) => true,
+        Handling::Definition(reason) => matches!(
+            reason,
+            DefinitionReason::Partitioned | DefinitionReason::UnloggedOnStandby
+        ),
+    };
+    let layout = &facts.layout;
+    let access = &facts.access;
+    match is_locked {
+        true => missing(
+            ("TABLE", &layout.schema, &layout.name),
+            access.schema,
+            access.select,
+            role,
+        ),
+        false => Vec::new(),
+    }
+}
+
+/// Reports the privileges that the role lacks to read the named object.
+pub(crate) fn missing(
+    (kind, schema, name): (&str, &str, &str),
+    may_use: bool,
+    may_read: bool,
+    role: &str,
+) -> Vec<Finding> {
+    let about = format!("{schema}.{name}");
+    let grantee = quote(role);
+    let all = format!("-- or, for all tables: GRANT pg_read_all_data TO {grantee};");
+    let mut findings = Vec::new();
+    if !may_use {
+        let schema = quote(schema);
+        let mend = format!("GRANT USAGE ON SCHEMA {schema} TO {grantee}; {all}");
+        let what = "the role may not use its schema";
+        findings.push(Finding::new(Severity::Blocks, about.clone(), what).mend(mend));
+    }
+    if !may_read {
+        let name = qualified(schema, name);
+        let mend = format!("GRANT SELECT ON {kind} {name} TO {grantee}; {all}");
+        let what = "the role may not read it";
+        findings.push(Finding::new(Severity::Blocks, about, what).mend(mend));
+    }
+    findings
+}
+
+/// Builds the finding for a table whose rows are hidden by row-level security.
+pub(crate) fn hidden(schema: &str, name: &str, role: &str) -> Finding {
+    let what = "row-level security hides rows from the role, so that a backup would miss them";
+    let mend = format!("ALTER ROLE {} BYPASSRLS;", quote(role));
+    Finding::new(Severity::Blocks, format!("{schema}.{name}"), what).mend(mend)
+}
+
+fn columns(facts: &RelationFacts, findings: &mut Vec<Finding>) {
+    let layout = &facts.layout;
+    let text: Vec<&str> = layout
+        .columns
+        .iter()
+        .filter(|column| column.as_text)
+        .map(|column| column.name.as_str())
+        .collect();
+    if !text.is_empty() {
+        findings.push(note(
+            facts,
+            format!("stored in text format: {}", text.join(", ")),
+        ));
+    }
+    if !layout.generated.is_empty() {
+        let names = layout.generated.join(", ");
+        findings.push(note(facts, format!("recomputed on restore: {names}")));
+    }
+    if !facts.oid_columns.is_empty() {
+        findings.push(Finding::new(
+            Severity::Warning,
+            layout.display_name(),
+            format!(
+                "columns of type oid keep their values, which may refer to different objects after a restore: {}",
+                facts.oid_columns.join(", ")
+            ),
+        ));
+    }
+}
+
+fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
+    let layout = &facts.layout;
+    let table = qualified(&layout.schema, &layout.name);
+    let price = match facts.total_bytes {
+        LARGE_BYTES.. => Severity::Warning,
+        _ => Severity::Note,
+    };
+    let finding = |message: &str| {
+        Finding::new(
+            price,
+            layout.display_name(),
+            format!(
+                "{message}: every backup copies it whole ({} MiB), and history does not include its changes",
+                facts.total_bytes >> 20
+            ),
+        )
+    };
+    match reason {
+        WholeReason::NoKey => finding("it has no primary key")
+            .mend(format!("ALTER TABLE {table} ADD PRIMARY KEY (…);")),
+        WholeReason::DeferrableKey => finding(
+            "its primary key is deferrable, so keys can be duplicated temporarily",
+        )
+        .mend(format!(
+            "ALTER TABLE {table} DROP CONSTRAINT …, ADD PRIMARY KEY (…) NOT DEFERRABLE;"
+        )),
+        WholeReason::IdentityFull => finding("its replica identity is FULL")
+            .mend(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
+        WholeReason::IdentityIndex => {
+            finding("its replica identity is an index other than the primary key")
+                .mend(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;"))
+        }
+        WholeReason::IdentityNothing => finding("its replica identity is NOTHING")
+            .mend(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
+        WholeReason::Unlogged => {
+            finding("it is unlogged").mend(format!("ALTER TABLE {table} SET LOGGED;"))
+        }
+        WholeReason::ExtensionConfiguration => finding("it is an extension's configuration table"),
+        WholeReason::ColumnForm => finding(&format!(
+            "logical decoding and COPY use different formats for some columns ({})",
+            match facts.copy_only.is_empty() {
+                true => "in its key".to_owned(),
+                false => facts.copy_only.join(", "),
+            }
+        )),
+        WholeReason::NotOwner => finding("the role does not own it and cannot publish it")
+            .mend(format!("GRANT {} TO {};", quote(&facts.owner), quote(role))),
+        WholeReason::AccessMethod => finding("it is not stored in PostgreSQL's heap"),
+        WholeReason::SnapshotMode => finding("snapshot mode"),
+    }
+}

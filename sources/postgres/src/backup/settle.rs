@@ -1,0 +1,580 @@
+//! Settles a backup, one database at a time. It takes the final snapshot, reads the changes up to
+//! it, and reads everything that only this snapshot provides.
+//!
+//! If the final snapshot is lost, or an operation removes rows from it, settling is repeated under
+//! a newer one. No catalog file refers to the objects of an earlier attempt.
+
+mod changes;
+mod checks;
+mod collected_log;
+mod final_snapshot;
+pub mod fixup;
+mod hidden_objects;
+mod late_ddl;
+mod objects;
+mod schema;
+mod small_tables;
+mod unreadable;
+mod whole_tables;
+mod window;
+mod yielding_dump;
+
+use futures::{FutureExt, try_join};
+use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
+use holdfast_types::{ByteCount, ErrorCode, Fault, Relation, TargetIndex};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use super::omissions::{Gaps, report_unknown_sequences};
+use super::plan::{DatabasePlan, LogPlan, database_plan};
+use super::unreadable_objects::UnreadRelation;
+use super::{PostgresMember, any_database, stamps, unreadable_objects};
+use crate::backup::notes;
+use crate::layer::catalog::{Content, DatabaseCatalog, HoldState, RelationEntry, table_name};
+use crate::layer::omissions::Omissions;
+use crate::layer::scratch_dirs::ScratchDir;
+use crate::log::changes::wait_until_flushed;
+use crate::log::hold;
+use crate::log::hold::{HoldWait, WaitReporter};
+use crate::log::snapshot::{HeldSnapshot, log_end};
+use crate::schema::coverage::covered_relations;
+use crate::schema::system_catalog::RelationFacts;
+use crate::server::dsn::Dsn;
+use crate::server::layout::{Handling, Layout, Lsn, Oid, WholeReason};
+use crate::server::session::{Purpose, Session, is_permanent_read_error};
+use crate::server::throttle;
+use changes::{ChangeCollector, WindowChanges};
+use collected_log::Reach;
+use final_snapshot::DatabaseSnapshot;
+pub(crate) use final_snapshot::clock;
+use schema::SnapshotSchema;
+use small_tables::{SmallCopies, SmallRelation};
+use window::Window;
+
+/// The number of final snapshots to try before backing off, because the application keeps
+/// truncating or dropping tables.
+const ATTEMPTS: u32 = 4;
+
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The inputs and the state of settling one database.
+struct SettleContext<'a> {
+    member: &'a PostgresMember,
+    backup: &'a LoggedBackup,
+    plan: &'a DatabasePlan,
+    dsn: Dsn,
+    window: Window,
+    scratch: ScratchDir,
+    /// A session for occasional queries, outside any transaction.
+    session: Session,
+    /// The reason that the hold was dropped, if it was.
+    given_up: OnceLock<Fault>,
+    /// The small relations that were truncated, rewritten or renamed after an earlier attempt's
+    /// snapshot.
+    restless: Mutex<BTreeMap<Oid, SmallRelation>>,
+    /// The relations that cannot be read under the current snapshot.
+    unread: Mutex<BTreeMap<Oid, UnreadRelation>>,
+    /// The approximate page at which reading each relation failed before. Reading starts there.
+    bad_pages: BTreeMap<Oid, u32>,
+}
+
+/// See [`holdfast_source::LoggedSource::settle`].
+pub(crate) async fn settle(
+    member: &PostgresMember,
+    backup: &LoggedBackup,
+    relation: &Relation,
+    planned: &[Relation],
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<SettledDatabase, Fault> {
+    let plan = database_plan(relation)?;
+    if let Some(why) = &plan.unreadable {
+        let session = any_database(member).await?;
+        return unreadable::record(&session, &plan, Some(why.clone()), layer_writer).await;
+    }
+    let mut own = backup.clone();
+    own.job_options.exclude.clone_from(&plan.exclude);
+    let backup = &own;
+    let window = Window::of(backup, &plan, planned)?;
+    let _permit = member.throttle.settling().await?;
+    let settling = settle_database(member, backup, &plan, window, layer_writer);
+    let settled = match Box::pin(settling).await {
+        Err(fault) if unreadable_objects::is_of_database(backup, &fault) => {
+            unreadable::leave_out(member, backup, &plan, fault, layer_writer).await
+        }
+        other => other,
+    };
+    settled.map_err(|fault| fault.context(&plan.name))
+}
+
+async fn settle_database(
+    member: &PostgresMember,
+    backup: &LoggedBackup,
+    plan: &DatabasePlan,
+    window: Window,
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<SettledDatabase, Fault> {
+    let session = match plan.is_exact {
+        true => member.pooled(&plan.name, Purpose::Control).await?,
+        // This session checks the server, so it must be with the one that the address leads to now.
+        false => member.control(&plan.name).await?,
+    };
+    throttle::check_spare_connections(&session).await?;
+    let mut settling = SettleContext {
+        member,
+        backup,
+        session,
+        dsn: member.dsn.with_database(&plan.name),
+        plan,
+        bad_pages: window.bad_pages.clone(),
+        window,
+        scratch: member.scratch_dirs.take().await?,
+        given_up: OnceLock::new(),
+        restless: Mutex::default(),
+        unread: Mutex::default(),
+    };
+    settling.check().await?;
+    if let Some(log) = plan.log.as_ref().filter(|log| !log.continues) {
+        let publication = &log.names.publication;
+        settling.bad_pages = hold::take_bad_pages(&settling.session, publication).await;
+    }
+    settling.publish().await?;
+    let (mut tries, mut missed) = (0, None);
+    loop {
+        tries += 1;
+        let fault = match Box::pin(settling.attempt(layer_writer)).await {
+            Ok(settled) => {
+                backup.steps.clear();
+                // The hold is released next, over a session in this database.
+                if plan.is_exact && plan.name == member.dsn.database {
+                    member.idle.give_back(settling.session);
+                }
+                return Ok(settled);
+            }
+            Err(fault) => fault,
+        };
+        if let Some(why) = settling.given_up.get() {
+            return Err(why.clone());
+        }
+        settling.check_publication(&fault)?;
+        // A dropped object is not in any later snapshot. If the same object is missing again, the
+        // catalogs are damaged and retrying cannot help.
+        let misses = final_snapshot::misses_object(&fault).then(|| fault.message.clone());
+        if misses.is_some() && misses == missed {
+            return Err(Fault {
+                code: ErrorCode::FailedPrecondition,
+                ..fault
+            });
+        }
+        missed = misses;
+        // The hold was verified, so only this snapshot's data is gone.
+        let is_gone = matches!(fault.code, ErrorCode::HistoryGone | ErrorCode::NotFound);
+        // The server's functions use the current catalogs, so an object that was dropped after the
+        // snapshot looks like damage.
+        let looks_like_damage = is_permanent_read_error(&fault) && !backup.notes.is_strict();
+        let may_be_transient = is_gone || looks_like_damage && tries < ATTEMPTS;
+        if !may_be_transient {
+            return Err(fault);
+        }
+        if tries == ATTEMPTS {
+            return Err(Fault {
+                code: ErrorCode::Unavailable,
+                ..fault
+            });
+        }
+        backup.notes.add(format!(
+            "database {}: the final step was retried with a later snapshot: {fault}",
+            plan.name
+        ));
+        let unread = std::mem::take(&mut *settling.unread()).into_values();
+        let bad_pages = unread.filter_map(|it| Some((it.layout.oid, it.page?)));
+        settling.bad_pages.extend(bad_pages);
+        tokio::time::sleep(PAUSE).await;
+        settling.check().await?;
+    }
+}
+
+impl SettleContext<'_> {
+    /// Returns the names of the publication and the slot. Both are empty in snapshot mode.
+    fn hold_names(&self) -> (&str, &str) {
+        match &self.plan.log {
+            Some(log) => (&log.names.publication, &log.names.slot),
+            None => ("", ""),
+        }
+    }
+
+    fn restless(&self) -> MutexGuard<'_, BTreeMap<Oid, SmallRelation>> {
+        self.restless.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes the relations created since the hold was placed, so that the next window has their
+    /// changes. Unpublishes those that lost their replica identity. The final snapshot decides what
+    /// counts as published, so a blocking lock or a lost privilege is harmless.
+    async fn publish(&self) -> Result<(), Fault> {
+        let Some(log) = &self.plan.log else {
+            return Ok(());
+        };
+        if !self.backup.keeps_hold || self.is_published(log).await? {
+            return Ok(());
+        }
+        let facts = crate::schema::system_catalog::read_measuring(&self.session, |_| false).await?;
+        let gaps = self.gaps().await?;
+        let covered = self.covered(&facts);
+        let layouts: Vec<Layout> = facts
+            .into_iter()
+            .map(|facts| facts.layout)
+            .filter(|layout| covered.contains(&layout.oid) && !gaps.has(layout.oid))
+            .collect();
+        let published = hold::publish(&self.session, &log.names.publication, &layouts).await;
+        if hold::may_miss_new_tables(self.session.info().version) {
+            self.refresh_decoding(log, &layouts).await?;
+        }
+        let is_passed = |fault: &Fault| {
+            matches!(fault.code, ErrorCode::Unavailable | ErrorCode::NotFound)
+                || is_permanent_read_error(fault)
+        };
+        match published {
+            Err(fault) if is_passed(&fault) => {
+                self.backup.notes.add(format!(
+                    "database {}: relations created during the backup could not be published, so the next layer may copy them whole: {fault}",
+                    self.plan.name
+                ));
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
+    /// Makes an old minor release notice the newly published relations. The transactions that were
+    /// open meanwhile must have ended, or they would confuse it again.
+    async fn refresh_decoding(&self, log: &LogPlan, layouts: &[Layout]) -> Result<(), Fault> {
+        if layouts
+            .iter()
+            .all(|it| !it.is_published() || self.window.tracks(it))
+        {
+            return Ok(());
+        }
+        let (notes, steps) = (&self.backup.notes, &self.backup.steps);
+        let reporter = WaitReporter::new(Arc::clone(&self.member.env.clock), notes, steps);
+        let deadline = self.member.limits.hold_deadline;
+        hold::wait_for_writers(&self.session, deadline, &|waiting| reporter.tell(waiting)).await?;
+        match hold::refresh_decoding(&self.session, &log.names.publication).await {
+            // Its table was dropped meanwhile.
+            Err(fault) if fault.code == ErrorCode::NotFound => Err(Fault {
+                code: ErrorCode::Unavailable,
+                ..fault
+            }),
+            other => other,
+        }
+    }
+
+    /// Whether there is nothing to publish, because the publication is unchanged and no relation
+    /// was created or altered.
+    async fn is_published(&self, log: &LogPlan) -> Result<bool, Fault> {
+        // A follower advances the slot, which then no longer shows the age of the catalog rows.
+        if self.window.has_unpublished || self.backup.log.is_some() {
+            return Ok(false);
+        }
+        let present = hold::published(&self.session, &log.names.publication).await?;
+        let is_sound = present.iter().all(|it| it.identified && !it.narrowed);
+        let present: BTreeSet<Oid> = present.iter().map(|it| it.oid).collect();
+        let planned = &self.window.planned;
+        if !is_sound || !planned.keys().all(|oid| present.contains(oid)) {
+            return Ok(false);
+        }
+        stamps::is_older_than_slot(&self.session, &log.names.slot).await
+    }
+
+    /// Returns the relations that the backup covers.
+    fn covered(&self, relations: &[RelationFacts]) -> BTreeSet<Oid> {
+        let target = (&self.backup.target, self.plan.name.as_str());
+        covered_relations(target, &self.window.by_number, relations)
+    }
+
+    /// Determines the currently omitted objects.
+    async fn gaps(&self) -> Result<Gaps, Fault> {
+        Gaps::find(&self.session, self.backup, &self.plan.name).await
+    }
+
+    /// Settles under one snapshot.
+    async fn attempt(&self, layer_writer: &mut dyn LayerWriter) -> Result<SettledDatabase, Fault> {
+        let mut gathered = match &self.plan.log {
+            Some(log) => Some(self.up_to_now(log, layer_writer).await?),
+            None => None,
+        };
+        let (env, dsn) = (&self.member.env, &self.dsn);
+        let asked_at = clock(&self.session).await?;
+        let is_exact = self.plan.log.is_some() || self.plan.is_exact;
+        let mut held = match is_exact {
+            true => {
+                let (notes, steps) = (&self.backup.notes, &self.backup.steps);
+                steps.begin("taking the final snapshot", 0, 0);
+                let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
+                let show = |waiting: &HoldWait| reporter.tell(waiting);
+                let deadline = self.member.limits.hold_deadline;
+                HeldSnapshot::exact_showing(env, dsn, deadline, &show).await?
+            }
+            false => HeldSnapshot::plain(env, dsn).await?,
+        };
+        if let Some(system_id) = held.system_id() {
+            self.check_server(system_id)?;
+        }
+        let taken_at = clock(&self.session).await?;
+        let mut small = SmallCopies::default();
+        // Relations that changed after an earlier snapshot may keep doing so. Read them immediately
+        // after taking this one.
+        let restless = self.restless().values().cloned().collect();
+        small
+            .copy(self, &held, restless, &mut *layer_writer)
+            .await?;
+        // Ensure that everything visible in the snapshot survives a crash.
+        wait_until_flushed(&self.session, held.lsn()).await?;
+        self.backup.steps.begin("the schema", 0, 0);
+        let mut gaps = self.gaps().await?;
+        let defined = Box::pin(SnapshotSchema::compare(self, &held, &gaps)).shared();
+        // Wrap the result, so that a failed dump does not cancel a write midway. That would leave
+        // the layer writer unusable.
+        let dumping = async {
+            let defined = defined.clone().await?;
+            let archive = defined.archive(self, &held, &gaps).await?;
+            Ok::<_, Fault>((archive, defined.digest))
+        };
+        let dumping = dumping.map(Ok::<_, Fault>);
+        // These steps are independent, so run them concurrently to release the final snapshot
+        // sooner.
+        let reading = async {
+            let gathering = async {
+                match (&self.plan.log, &mut gathered) {
+                    (Some(log), Some(gathered)) => {
+                        self.gather(
+                            log,
+                            gathered,
+                            (held.lsn(), Reach::Complete),
+                            &mut *layer_writer,
+                        )
+                        .await
+                    }
+                    _ => Ok(()),
+                }
+            };
+            let looking = Box::pin(DatabaseSnapshot::take(self, &held, &gaps, defined.clone()));
+            let looking = async { Ok::<_, Fault>(looking.await) };
+            let (view, ()) = try_join!(looking, gathering)?;
+            let view = view?;
+            small.check(self, &held, &view).await?;
+            // Whether the planned relations need a copy is only known once their changes are.
+            let new = small.left(self, &view, |layout| {
+                !self.window.planned.contains_key(&layout.oid)
+            });
+            small.copy(self, &held, new, &mut *layer_writer).await?;
+            small.check(self, &held, &view).await?;
+            Ok::<_, Fault>(view)
+        };
+        let (mut view, schema) = try_join!(reading, dumping)?;
+        drop(defined);
+        let (schema, schema_digest) = schema?;
+        held.keep(env, dsn).await?;
+        late_ddl::check_names(held.session()?, &self.session).await?;
+        let schema = layer_writer.catalog(schema).await?;
+        let changes = match (&self.plan.log, gathered.take()) {
+            (Some(log), Some(gathered)) => {
+                let gathered = changes::end(env, gathered, layer_writer).await?;
+                Some(self.resolve(log, gathered, &view, &held).await?)
+            }
+            _ => None,
+        };
+        held.keep(env, dsn).await?;
+        gaps.tell(&self.backup.notes, &self.plan.name)?;
+        Box::pin(self.report_unseen(&view, &gaps)).await?;
+        let whose = (self.plan.name.as_str(), self.session.info().user.as_str());
+        report_unknown_sequences(&self.backup.notes, whose, &view.sequences)?;
+        if let Some(changes) = &changes {
+            view.measure(&self.session, &changes.replaced).await?;
+            // Text may hold names, and only the individual copies check those again.
+            let replaced = small.left(self, &view, |layout| {
+                changes.replaced.contains(&layout.oid) && !layout.has_text_columns()
+            });
+            small.copy(self, &held, replaced, layer_writer).await?;
+            small.check(self, &held, &view).await?;
+        }
+        let mut catalog = self.catalog(&held, &view, schema, changes.as_ref());
+        catalog.schema_digest = schema_digest;
+        catalog.left_out.clone_from(&gaps.left_out);
+        let latest = changes.as_ref().map(|changes| changes.rest.latest);
+        catalog.ended_at = latest.map_or(asked_at, |latest| latest.max(asked_at));
+        catalog.definitions = view.definitions.take();
+        if let Some(definitions) = &mut catalog.definitions {
+            definitions.taken_at = taken_at;
+        }
+        let mut read = small.bytes;
+        small.enter(&mut catalog);
+        read += whole_tables::copy_all(self, &view, &mut held, &mut catalog, layer_writer).await?;
+        self.leave_out_unread(&held, &mut gaps, &mut catalog, layer_writer)
+            .await?;
+        view.relations.retain(|layout| !gaps.has(layout.oid));
+        objects::globals(&view, &mut catalog, layer_writer).await?;
+        if !matches!(self.backup.target, holdfast_types::Target::Tables(_)) {
+            held.keep(env, dsn).await?;
+            self.backup.steps.begin("large objects", 0, 0);
+            read += objects::large_objects(self, &held, &mut catalog, layer_writer).await?;
+        }
+        drop(held);
+        if let Some(changes) = changes {
+            notes::replaced(
+                self.backup,
+                &self.plan.name,
+                &view.relations,
+                &changes.replaced,
+            );
+            self.backup
+                .steps
+                .begin("writing the rows that changed", 0, 0);
+            read += changes::write(self, changes, &mut catalog, layer_writer).await?;
+        }
+        layer_writer.catalog(catalog.encode()?).await?;
+        layer_writer.advance(None, ByteCount(read)).await?;
+        Ok(self.settled(&catalog))
+    }
+
+    /// Reads most of the window before the final snapshot is taken, so that the snapshot is held
+    /// only briefly.
+    async fn up_to_now(
+        &self,
+        log: &LogPlan,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<ChangeCollector, Fault> {
+        let history = self.backup.history && log.continues;
+        let mut gathered = ChangeCollector::new(
+            &self.scratch,
+            self.member.limits.fold_memory,
+            log.start,
+            history,
+            self.backup.steps.clone(),
+        )
+        .await?;
+        let now = log_end(&self.session).await?;
+        self.gather(log, &mut gathered, (now, Reach::Available), layer_writer)
+            .await?;
+        Ok(gathered)
+    }
+
+    async fn gather(
+        &self,
+        log: &LogPlan,
+        gathered: &mut ChangeCollector,
+        (upto, reach): (Lsn, Reach),
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<(), Fault> {
+        self.check_wal_budget().await?;
+        // The log is only needed for planned relations and for commit times.
+        if self.window.planned.is_empty() && !(self.backup.history && log.continues) {
+            return Ok(());
+        }
+        let layouts: Vec<_> = self
+            .window
+            .planned
+            .values()
+            .map(|planned| Arc::clone(&planned.layout))
+            .collect();
+        if let Some(collected) = self.backup.log.as_deref() {
+            let (logs, end) = ((log, collected), (upto, reach));
+            return Box::pin(self.gather_followed(logs, &layouts, gathered, end, layer_writer))
+                .await;
+        }
+        let session = self.member.data(&self.plan.name).await?;
+        gathered
+            .take_to(
+                &self.member.env,
+                &session,
+                &log.names,
+                &layouts,
+                upto,
+                layer_writer,
+            )
+            .await?;
+        self.member.idle.give_back(session);
+        Ok(())
+    }
+
+    /// Builds the catalog before the full copies are made, so those have no objects yet. The caller
+    /// sets the end time.
+    fn catalog(
+        &self,
+        held: &HeldSnapshot,
+        view: &DatabaseSnapshot,
+        schema: String,
+        changes: Option<&WindowChanges>,
+    ) -> DatabaseCatalog {
+        let log = self.plan.log.as_ref();
+        let target = TargetIndex::of(&self.backup.target);
+        let entry = |layout: &Arc<Layout>| {
+            let mut layout = Layout::clone(layout);
+            if !held.is_exact() && layout.handling == Handling::Keyed {
+                layout.handling = Handling::Whole(WholeReason::SnapshotMode);
+            }
+            let seen = view.stamps.relations.get(&layout.oid);
+            let is_kept = self.window.tracks(&layout)
+                && changes.is_some_and(|changes| !changes.replaced.contains(&layout.oid));
+            let truncated = changes.and_then(|changes| changes.folded.truncated().get(&layout.oid));
+            RelationEntry {
+                content: match (layout.handling.has_rows(), is_kept) {
+                    (false, _) => Content::Definition,
+                    (true, true) if log.is_some_and(|log| log.continues) => Content::Continued,
+                    (true, true) => Content::Base,
+                    (true, false) => Content::Whole {
+                        objects: Vec::new(),
+                    },
+                },
+                truncated: truncated.filter(|_| is_kept).map(|it| it.position),
+                standing: seen.map(|seen| seen.standing.clone()).unwrap_or_default(),
+                rows: None,
+                sum: None,
+                changes: None,
+                comes_along: !self.window.by_number.contains(&layout.oid)
+                    && !target.covers(&table_name(&self.plan.name, &layout)),
+                layout,
+            }
+        };
+        DatabaseCatalog {
+            version: 0,
+            system_id: self.plan.system_id,
+            timeline: self.plan.timeline,
+            server_version: view.server_version,
+            database: self.plan.database,
+            facts: view.facts.clone(),
+            hold: log.map(|log| HoldState {
+                names: log.names.clone(),
+                publication: view.stamps.publication.unwrap_or(log.publication),
+            }),
+            start: log.map_or(held.lsn(), |log| log.start),
+            end: held.lsn(),
+            ended_at: holdfast_types::Timestamp::default(),
+            continues: log.is_some_and(|log| log.continues),
+            history: changes.is_some_and(|changes| changes.rest.history.is_some()),
+            relations: view.relations.iter().map(entry).collect(),
+            rows: Vec::new(),
+            shared: Vec::new(),
+            versions: Vec::new(),
+            truncations: Vec::new(),
+            commit_times: Vec::new(),
+            unplanned: Vec::new(),
+            schema,
+            schema_digest: None,
+            globals: String::new(),
+            sequences: String::new(),
+            matviews: view.matviews.clone(),
+            large_objects: crate::layer::catalog::LargeObjectParts::default(),
+            partitions: view.partitions.clone(),
+            expressions: Some(view.expressions.clone()),
+            left_out: Omissions::default(),
+            definitions: None,
+        }
+    }
+
+    fn settled(&self, catalog: &DatabaseCatalog) -> SettledDatabase {
+        catalog.settled_as(&self.plan.name, |entry| {
+            self.window.known.contains(&entry.layout.oid)
+        })
+    }
+}

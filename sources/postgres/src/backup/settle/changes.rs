@@ -1,0 +1,415 @@
+//! Reads, folds and writes the changes of a window.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use holdfast_env::Env;
+use holdfast_source::{LayerWriter, Steps};
+use holdfast_types::{ErrorCode, Fault, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::SettleContext;
+use super::final_snapshot::DatabaseSnapshot;
+use super::late_ddl::ColumnTypes;
+use crate::backup::plan::LogPlan;
+use crate::backup::settle::fixup::{SnapshotRelation, fix_up, replaced};
+use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog};
+use crate::layer::entry_writer::{EntryForm, EntryWriter};
+use crate::layer::scratch_dirs::ScratchDir;
+use crate::log::changes::{
+    CHUNK, ChangeStream, Event, Transaction, UnplannedRelation, WindowRequest, wait_until_flushed,
+};
+use crate::log::fold::{Fold, History, KeepVersions, NetChanges, Sorter};
+use crate::log::hold::HoldNames;
+use crate::log::snapshot::{HeldSnapshot, import};
+use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::session::Session;
+
+/// The maximum number of events in one batch for the fold. `BATCH_BYTES` limits their size.
+const BATCH_EVENTS: usize = 8192;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// The maximum number of reads per window. Each decodes from the slot's restart position, and the
+/// server keeps its result in temporary files.
+const MAX_WINDOW_READS: u64 = 8;
+
+/// The number of commit times per object.
+const TIMES_PER_OBJECT: usize = 1 << 19;
+
+/// Collects the changes of a window.
+pub(super) struct ChangeCollector {
+    folds: Option<Folds>,
+    /// The exclusive end of the changes collected so far.
+    upto: Lsn,
+    steps: Steps,
+    times: Option<Times>,
+    unplanned: BTreeMap<Oid, UnplannedRelation>,
+    /// The latest commit time.
+    latest: Timestamp,
+}
+
+struct Folds {
+    last: Fold,
+    all: Option<Fold>,
+}
+
+/// The commit times, which are only collected with history.
+#[derive(Default)]
+struct Times {
+    pending: BytesMut,
+    first: Lsn,
+    last: Lsn,
+    latest: Timestamp,
+    written: Vec<CommitTimes>,
+}
+
+/// The history and the commit times of a window.
+pub(super) struct WindowHistory {
+    pub(super) history: Option<History>,
+    times: Vec<CommitTimes>,
+    unplanned: BTreeMap<Oid, UnplannedRelation>,
+    /// The latest commit time.
+    pub(super) latest: Timestamp,
+}
+
+/// The changes of a window, with all rows complete.
+pub(super) struct WindowChanges {
+    pub(super) folded: NetChanges,
+    pub(super) rest: WindowHistory,
+    /// The relations that were dropped or are copied in full.
+    pub(super) replaced: BTreeSet<Oid>,
+}
+
+impl ChangeCollector {
+    /// Creates an empty collector that spills to `scratch`.
+    pub(super) async fn new(
+        scratch: &ScratchDir,
+        memory: usize,
+        start: Lsn,
+        history: bool,
+        steps: Steps,
+    ) -> Result<Self, Fault> {
+        let own = scratch.clone();
+        let folds = move || {
+            let fold = |keep, part: &str| {
+                let disk = Arc::clone(&own.env().disk);
+                Ok::<_, Fault>(Fold::new(keep, disk, &own.part(part)?, memory))
+            };
+            Ok::<_, Fault>(Folds {
+                last: fold(KeepVersions::Last, "changes")?,
+                all: history
+                    .then(|| fold(KeepVersions::All, "history"))
+                    .transpose()?,
+            })
+        };
+        Ok(Self {
+            folds: Some(scratch.env().blocking(folds).await?),
+            upto: start,
+            steps,
+            times: history.then(Times::default),
+            unplanned: BTreeMap::new(),
+            latest: Timestamp::default(),
+        })
+    }
+
+    /// Collects the changes up to `upto`.
+    pub(super) async fn take_to(
+        &mut self,
+        env: &Env,
+        session: &Session,
+        names: &HoldNames,
+        layouts: &[Arc<Layout>],
+        upto: Lsn,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<(), Fault> {
+        wait_until_flushed(session, upto).await?;
+        let bytes = upto.since(self.upto);
+        self.steps.begin("reading the WAL", 0, bytes);
+        let step = CHUNK.max(upto.since(self.upto) / MAX_WINDOW_READS);
+        while self.upto < upto {
+            let window = self.upto..self.upto.plus(step).min(upto);
+            let request = WindowRequest {
+                slot: names.slot.clone(),
+                publications: vec![names.publication.clone()],
+                window: window.clone(),
+            };
+            let layouts = layouts.iter().map(Arc::clone);
+            let mut stream = ChangeStream::open(session, &request, layouts).await?;
+            self.take_window(env, &mut stream, window, layer_writer)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the exclusive end of the changes collected so far.
+    pub(super) fn upto(&self) -> Lsn {
+        self.upto
+    }
+
+    /// Collects the changes of a window that starts at [`Self::upto`].
+    pub(super) async fn take_window(
+        &mut self,
+        env: &Env,
+        stream: &mut ChangeStream,
+        window: Range<Lsn>,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<(), Fault> {
+        self.take(env, stream, &window, layer_writer).await?;
+        for relation in stream.unplanned() {
+            let seen = self.unplanned.entry(relation.oid);
+            seen.or_insert_with(|| relation.clone()).last = relation.last;
+        }
+        self.upto = window.end;
+        self.steps.moved(window.end.since(window.start));
+        Ok(())
+    }
+
+    async fn take(
+        &mut self,
+        env: &Env,
+        stream: &mut ChangeStream,
+        window: &Range<Lsn>,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<(), Fault> {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        loop {
+            let event = stream.next().await?;
+            let is_over = event.is_none();
+            if let Some(event) = event {
+                if let Event::Commit(transaction) = &event {
+                    debug_assert!(window.contains(&transaction.commit));
+                    self.latest = self.latest.max(transaction.time.unwrap_or_default());
+                    if let Some(times) = &mut self.times {
+                        times.add(transaction);
+                        if times.is_full() {
+                            times.write(layer_writer).await?;
+                        }
+                    }
+                }
+                bytes += event.logical_len();
+                batch.push(event);
+            }
+            if is_over || bytes >= BATCH_BYTES || batch.len() >= BATCH_EVENTS {
+                bytes = 0;
+                self.push(env, std::mem::take(&mut batch)).await?;
+            }
+            if is_over {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn push(&mut self, env: &Env, events: Vec<Event>) -> Result<(), Fault> {
+        let mut folds = self.folds.take().ok_or_else(lost)?;
+        let folds = env
+            .blocking(move || {
+                for event in events {
+                    if let Some(all) = &mut folds.all {
+                        all.push(event.clone())?;
+                    }
+                    folds.last.push(event)?;
+                }
+                Ok::<_, Fault>(folds)
+            })
+            .await?;
+        self.folds = Some(folds);
+        Ok(())
+    }
+}
+
+/// Finishes the folds.
+pub(super) async fn end(
+    env: &Env,
+    gathered: ChangeCollector,
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<(NetChanges, WindowHistory), Fault> {
+    let times = match gathered.times {
+        Some(mut times) => {
+            times.write(layer_writer).await?;
+            times.written
+        }
+        None => Vec::new(),
+    };
+    let latest = gathered.latest;
+    let folds = gathered.folds.ok_or_else(lost)?;
+    let (folded, history) = env
+        .blocking(move || {
+            let history = folds.all.map(Fold::finish_history).transpose()?;
+            Ok::<_, Fault>((folds.last.finish()?, history))
+        })
+        .await?;
+    let rest = WindowHistory {
+        history,
+        times,
+        unplanned: gathered.unplanned,
+        latest,
+    };
+    Ok((folded, rest))
+}
+
+fn lost() -> Fault {
+    Fault::new(ErrorCode::Internal, "a fold is unusable after an error")
+}
+
+impl Times {
+    fn add(&mut self, transaction: &Transaction) {
+        let time = transaction.time.unwrap_or_default();
+        if self.pending.is_empty() {
+            self.first = transaction.commit;
+            self.latest = time;
+        }
+        self.last = transaction.commit;
+        self.latest = self.latest.max(time);
+        self.pending.put_u64(transaction.commit.0);
+        self.pending.put_u64(time.as_micros());
+    }
+
+    fn is_full(&self) -> bool {
+        self.pending.len() >= TIMES_PER_OBJECT * COMMIT_TIME_BYTES
+    }
+
+    async fn write(&mut self, layer_writer: &mut dyn LayerWriter) -> Result<(), Fault> {
+        if self.pending.is_empty() {
+            return Ok(());
+        }
+        let bytes: Bytes = self.pending.split().freeze();
+        self.written.push(CommitTimes {
+            object: layer_writer.catalog(bytes).await?,
+            first: self.first,
+            last: self.last,
+            latest: self.latest,
+        });
+        Ok(())
+    }
+}
+
+impl SettleContext<'_> {
+    /// Decides which relations to copy in full, and completes the changed rows of the others.
+    pub(super) async fn resolve(
+        &self,
+        log: &LogPlan,
+        (folded, rest): (NetChanges, WindowHistory),
+        view: &DatabaseSnapshot,
+        held: &HeldSnapshot,
+    ) -> Result<WindowChanges, Fault> {
+        let layouts: BTreeMap<Oid, Arc<Layout>> = self
+            .window
+            .planned
+            .iter()
+            .map(|(oid, planned)| (*oid, Arc::clone(&planned.layout)))
+            .collect();
+        let in_snapshot: BTreeMap<Oid, SnapshotRelation> = view
+            .relations
+            .iter()
+            .filter_map(|layout| {
+                let seen = view.stamps.relations.get(&layout.oid)?;
+                let in_snapshot = SnapshotRelation {
+                    layout: Arc::clone(layout),
+                    file_node_xid: seen.file_node_xid,
+                };
+                Some((layout.oid, in_snapshot))
+            })
+            .collect();
+        let is_published = view.stamps.publication == Some(log.publication);
+        let standing = |oid: &Oid| view.stamps.relations.get(oid).map(|seen| &seen.standing);
+        // A read may have seen temporary columns that differ from the plan.
+        let changed: BTreeSet<Oid> = self
+            .window
+            .planned
+            .iter()
+            .filter(|(oid, planned)| {
+                standing(oid).is_none_or(|now| !now.has_form_of(&planned.standing))
+            })
+            .map(|(oid, _)| *oid)
+            .collect();
+        let mut replaced = replaced(&layouts, &in_snapshot, &folded, &changed);
+        replaced.extend(
+            self.window
+                .planned
+                .iter()
+                .filter(|(oid, planned)| {
+                    !is_published
+                        || standing(oid)
+                            .is_none_or(|now| now.membership != planned.standing.membership)
+                })
+                .map(|(oid, _)| *oid),
+        );
+        let now: BTreeMap<Oid, Arc<Layout>> = in_snapshot
+            .into_iter()
+            .map(|(oid, in_snapshot)| (oid, in_snapshot.layout))
+            .collect();
+        let env = &self.member.env;
+        let session = self.member.data(&self.plan.name).await?;
+        import(&session, held.id()?).await?;
+        let scratch = self.scratch.clone();
+        let directory = env.blocking(move || scratch.part("fixes")).await?;
+        self.backup.steps.begin("reading changed rows again", 0, 0);
+        let fixes = Sorter::new(
+            KeepVersions::Last,
+            Arc::clone(&env.disk),
+            &directory,
+            self.member.limits.fold_memory,
+        );
+        let fixed = fix_up(env, &session, &now, folded, &replaced, fixes, held.lsn());
+        let (folded, failed) = fixed.await?;
+        let kept = layouts.values().filter(|it| !replaced.contains(&it.oid));
+        let kept: Vec<&Layout> = kept.map(AsRef::as_ref).collect();
+        let types = ColumnTypes::of(&session, kept).await?;
+        types.check(&self.session).await?;
+        for (oid, fault) in failed {
+            let name = now.get(&oid).map(|layout| layout.display_name());
+            self.backup.notes.add(format!(
+                "database {}: {} is copied whole, because its changed rows cannot be looked up by key: {}",
+                self.plan.name,
+                name.unwrap_or_default(),
+                fault.message
+            ));
+            replaced.insert(oid);
+        }
+        Ok(WindowChanges {
+            folded,
+            rest,
+            replaced,
+        })
+    }
+}
+
+/// Writes the rows of a window. Returns their size in bytes.
+pub(super) async fn write(
+    settling: &SettleContext<'_>,
+    changes: WindowChanges,
+    catalog: &mut DatabaseCatalog,
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<u64, Fault> {
+    let WindowChanges {
+        folded,
+        rest,
+        replaced,
+    } = changes;
+    let replaced = Arc::new(replaced);
+    let part_size = settling.backup.part_size.0;
+    let env = &settling.member.env;
+    // The fix-up has already removed the relations that are copied in full.
+    let finals = EntryWriter::new(folded.rows(), EntryForm::Final, Arc::clone(&replaced));
+    let finals = finals.write(env, part_size, layer_writer).await?;
+    let mut bytes = finals.bytes;
+    catalog.rows = finals.names;
+    catalog.count_changes(&finals.relations);
+    catalog.commit_times = rest.times;
+    if let Some(history) = rest.history {
+        let mut truncations: BTreeMap<_, _> = BTreeMap::new();
+        for (relation, position) in history.truncations() {
+            if !replaced.contains(&relation) {
+                truncations.insert((relation, position), ());
+            }
+        }
+        catalog.truncations = truncations.into_keys().collect();
+        catalog.unplanned = rest.unplanned.into_values().collect();
+        let versions = EntryWriter::new(history.versions(), EntryForm::Version, replaced);
+        let versions = versions.write(env, part_size, layer_writer).await?;
+        catalog.versions = versions.names;
+        bytes += versions.bytes;
+    }
+    Ok(bytes)
+}

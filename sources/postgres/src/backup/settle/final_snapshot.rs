@@ -1,0 +1,309 @@
+//! Reads everything except rows from a database's final snapshot.
+
+use bytes::Bytes;
+use futures::try_join;
+use holdfast_types::{ErrorCode, Fault, Globals as Scope, TableName, TargetIndex, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::SettleContext;
+use super::schema::SnapshotSchema;
+use super::yielding_dump::dump_yielding;
+use crate::backup::notes;
+use crate::backup::omissions::Gaps;
+use crate::backup::stamps;
+use crate::backup::stamps::DatabaseStamps;
+use crate::log::snapshot::{HeldSnapshot, import, moved_since};
+use crate::schema::DumpOptions;
+use crate::schema::MaterializedView;
+use crate::schema::definition_marks;
+use crate::schema::definition_marks::DefinitionState;
+use crate::schema::expressions;
+use crate::schema::expressions::Expression;
+use crate::schema::globals::{DatabaseFacts, Globals};
+use crate::schema::pg_dump::money;
+use crate::schema::sequences;
+use crate::schema::sequences::{SequenceFacts, SequenceValue};
+use crate::schema::system_catalog;
+use crate::server::identifier::quote;
+use crate::server::layout::{Layout, Oid};
+use crate::server::session::{LOCK_TIMEOUT, Purpose, Session};
+
+/// A database as the final snapshot shows it.
+pub(super) struct DatabaseSnapshot {
+    /// The covered relations.
+    pub(super) relations: Vec<Arc<Layout>>,
+    /// Each relation's heap size and total size, in bytes. They are estimates, because relations
+    /// may grow. A relation that the window tracks must be [measured](Self::measure) before it is
+    /// copied.
+    pub(super) sizes: BTreeMap<Oid, (u64, u64)>,
+    /// The stamps. They are empty if the backup has no hold.
+    pub(super) stamps: DatabaseStamps,
+    pub(super) facts: DatabaseFacts,
+    pub(super) globals: Globals,
+    pub(super) sequences: Vec<SequenceValue>,
+    pub(super) matviews: Vec<MaterializedView>,
+    pub(super) expressions: Vec<Expression>,
+    /// Each partition with its parent table.
+    pub(super) partitions: Vec<(Oid, Oid)>,
+    /// The state that shows whether definitions change, if the backup has a hold. The caller sets
+    /// the snapshot's time.
+    pub(super) definitions: Option<DefinitionState>,
+    /// The low 32 bits of the oldest transaction id that may not be visible in the snapshot.
+    pub(super) oldest_running: u32,
+    /// The page size in bytes.
+    pub(super) page_bytes: u64,
+    pub(super) server_version: u32,
+}
+
+impl DatabaseSnapshot {
+    /// Reads the database's metadata under `held`, while `schema` is compared.
+    pub(super) async fn take<'a>(
+        settling: &SettleContext<'_>,
+        held: &HeldSnapshot,
+        gaps: &Gaps,
+        schema: impl Future<Output = Result<SnapshotSchema<'a>, Fault>>,
+    ) -> Result<Self, Fault> {
+        let member = settling.member;
+        let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
+        import(&session, held.id()?).await?;
+        // With many tables, these take about as long as the relations. One follows the other, so
+        // that they share a session.
+        let others = async {
+            let schema = schema.await?;
+            match settling.plan.log {
+                Some(_) => Ok((schema, read_stamps(settling, held).await?)),
+                None => Ok((schema, DatabaseStamps::default())),
+            }
+        };
+        let relations = system_catalog::read_measuring(&session, |it| !settling.window.tracks(it));
+        let (relations, (schema, stamps)) = try_join!(relations, others)?;
+        let mut sizes = BTreeMap::new();
+        let covered = settling.covered(&relations);
+        let detached = relations.iter().map(|facts| &facts.layout);
+        let detached = detached
+            .filter(|it| settling.window.known.contains(&it.oid) && !covered.contains(&it.oid));
+        let detached: Vec<String> = detached.map(Layout::display_name).collect();
+        notes::detached(settling.backup, &settling.plan.name, &detached);
+        let relations: Vec<_> = relations
+            .into_iter()
+            .filter(|facts| covered.contains(&facts.layout.oid) && !gaps.has(facts.layout.oid))
+            .map(|facts| {
+                sizes.insert(facts.layout.oid, (facts.heap_bytes, facts.total_bytes));
+                Arc::new(facts.layout)
+            })
+            .collect();
+        let tables: BTreeSet<String> = relations.iter().map(|it| it.display_name()).collect();
+        let target = TargetIndex::of(&settling.backup.target);
+        let has_sequence = |facts: &SequenceFacts| {
+            let own = TableName {
+                database: settling.plan.name.clone(),
+                table: facts.display_name(),
+            };
+            let is_covered = target.covers(&own) && !gaps.has(facts.oid());
+            is_covered || facts.serves(|table| tables.contains(table))
+        };
+        let definitions = match &settling.plan.log {
+            Some(_) => Some(DefinitionState {
+                taken_at: Timestamp::default(),
+                snapshot: definition_marks::snapshot(&session).await?,
+                objects: schema.marks(&session).await?,
+                excluded: gaps.excluded_keys(),
+            }),
+            None => None,
+        };
+        let sequences = sequences::capture(&session, &has_sequence);
+        let snapshot = Self {
+            stamps,
+            definitions,
+            facts: DatabaseFacts::capture(&session).await?,
+            globals: match settling.backup.job_options.globals {
+                Scope::Without => Globals::default(),
+                Scope::AsTarget | Scope::Only => Globals::capture(&session).await?,
+            },
+            matviews: MaterializedView::capture(&session).await?,
+            expressions: expressions::capture(&session).await?,
+            partitions: system_catalog::partitions(&session).await?,
+            oldest_running: oldest_running(&session).await?,
+            // Read these last, because a sequence that was dropped after the snapshot aborts the
+            // transaction.
+            sequences: sequences.await?,
+            relations,
+            sizes,
+            page_bytes: session.info().page_bytes,
+            server_version: session.info().version,
+        };
+        // Reuse the session, because small tables are read next and it has them cached.
+        session.execute("COMMIT").await?;
+        member.idle.give_back(session);
+        Ok(snapshot)
+    }
+}
+
+/// Reads the stamps under `held`, in a session of their own.
+pub(super) async fn read_stamps(
+    settling: &SettleContext<'_>,
+    held: &HeldSnapshot,
+) -> Result<DatabaseStamps, Fault> {
+    let member = settling.member;
+    let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
+    import(&session, held.id()?).await?;
+    let (publication, slot) = settling.hold_names();
+    let stamps = stamps::read(&session, publication, slot).await?;
+    session.execute("COMMIT").await?;
+    member.idle.give_back(session);
+    Ok(stamps)
+}
+
+/// Returns the low 32 bits of the oldest transaction id that the snapshot may not show.
+pub(super) async fn oldest_running(session: &Session) -> Result<u32, Fault> {
+    const OLDEST: &str = "SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.text::pg_catalog.int8 & 4294967295";
+    let row = session.query_one(OLDEST, &[]).await?;
+    Ok(u32::try_from(row.get::<_, i64>(0)).unwrap_or_default())
+}
+
+impl DatabaseSnapshot {
+    /// Updates the sizes of relations.
+    pub(super) async fn measure(
+        &mut self,
+        session: &Session,
+        relations: &BTreeSet<Oid>,
+    ) -> Result<(), Fault> {
+        let relations: Vec<Oid> = relations.iter().copied().collect();
+        self.sizes
+            .extend(system_catalog::sizes(session, &relations).await?);
+        Ok(())
+    }
+
+    /// Returns the size of a relation's heap and TOAST data, in bytes.
+    pub(super) fn total_bytes(&self, layout: &Layout) -> u64 {
+        let known = self.sizes.get(&layout.oid);
+        known.map_or(0, |(_, total)| *total)
+    }
+}
+
+/// Reads the server's clock. Call this before requesting the final snapshot, which waits for all
+/// current writers. Everything committed until the returned time is then visible in it.
+pub(crate) async fn clock(session: &Session) -> Result<Timestamp, Fault> {
+    const CLOCK: &str =
+        "SELECT (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::pg_catalog.int8";
+    let row = session.query_one(CLOCK, &[]).await?;
+    Ok(Timestamp::from_micros(
+        u64::try_from(row.get::<_, i64>(0)).unwrap_or_default(),
+    ))
+}
+
+/// Dumps the schema under the final snapshot with pg_dump.
+pub(super) async fn schema(
+    settling: &SettleContext<'_>,
+    held: &HeldSnapshot,
+    major: u32,
+    gaps: &Gaps,
+) -> Result<Bytes, Fault> {
+    let without = gaps.dump_exclusions();
+    let tool = settling.member.dump_tool_for(major, &without).await?;
+    let options = DumpOptions {
+        snapshot: Some(held.id()?.to_owned()),
+        schemas: Vec::new(),
+        as_bytes: settling.session.info().server_encoding == "SQL_ASCII",
+        without,
+        lock_timeout: Some(u32::try_from(LOCK_TIMEOUT.as_millis()).unwrap_or(u32::MAX)),
+    };
+    let mut is_last = false;
+    loop {
+        let dsn = settling
+            .dsn
+            .with_fresh_password(&settling.member.env)
+            .await?;
+        let fault = match Box::pin(dump_yielding(&tool, &dsn, &options, held.session()?)).await {
+            Ok(archive) => {
+                note_unreadable_money(settling, &archive).await?;
+                return Ok(archive.into());
+            }
+            Err(fault) => fault,
+        };
+        if fault.code != ErrorCode::FailedPrecondition {
+            return Err(fault);
+        }
+        let code = why(&fault, held).await?;
+        if is_last || code != fault.code {
+            return Err(Fault { code, ..fault });
+        }
+        // Retry once. A transient error does not repeat, whatever the language of its message.
+        is_last = true;
+    }
+}
+
+/// Notes that a restore may misread the archive's `money` constants, if so.
+async fn note_unreadable_money(settling: &SettleContext<'_>, archive: &[u8]) -> Result<(), Fault> {
+    let (env, session) = (&settling.member.env, &settling.session);
+    if let Some(locale) = money::unreadable_locale(env, &settling.dsn, session, archive).await? {
+        settling.backup.notes.add(format!(
+            "database {}: a restore may misread money constants in definitions, because the pooler leaves pg_dump in the locale {}; \
+             to fix it, connect directly or run: ALTER ROLE {} SET lc_monetary = 'C';",
+            settling.plan.name.escape_debug(),
+            locale.escape_debug(),
+            quote(&session.info().user)
+        ));
+    }
+    Ok(())
+}
+
+/// Whether an error concerns an object that exists only in the snapshot's catalogs. Either it was
+/// dropped after the snapshot, or the catalogs are damaged. This covers indexes, functions and
+/// other non-table objects, whose errors are always in English.
+pub(super) fn misses_object(fault: &Fault) -> bool {
+    const DROPPED: [&str; 2] = [
+        "cache lookup failed for",
+        "could not open relation with OID",
+    ];
+    DROPPED.iter().any(|sign| fault.message.contains(sign))
+}
+
+/// Classifies a failure of pg_dump, which only reports errors as text. It fails on relations that
+/// were dropped after the snapshot. It also fails on locks, cancellations, lost connections, and a
+/// server or worker that is out of memory or disk space.
+async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
+    const TRANSIENT_MESSAGES: [&str; 11] = [
+        "out of memory",
+        "out of shared memory",
+        "No space left on device",
+        "lock timeout",
+        "canceling statement",
+        "terminating connection",
+        "server closed the connection",
+        "connection to server",
+        "could not receive data",
+        "could not send data",
+        "invalid snapshot identifier",
+    ];
+    let session = held.session()?;
+    if misses_object(fault)
+        || !moved_since(session).await?.is_empty()
+        || is_renamed(session).await?
+    {
+        return Ok(ErrorCode::HistoryGone);
+    }
+    let is_transient = TRANSIENT_MESSAGES
+        .iter()
+        .any(|sign| fault.message.contains(sign));
+    Ok(match is_transient {
+        true => ErrorCode::Unavailable,
+        false => fault.code,
+    })
+}
+
+/// Whether a table or its schema was renamed after the session's snapshot, so that locking it by
+/// name fails. With an empty search path, `regclass` prints the current qualified name.
+async fn is_renamed(session: &Session) -> Result<bool, Fault> {
+    let rows = session
+        .query(
+            "SELECT 1 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+             WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
+               AND c.oid::pg_catalog.regclass::pg_catalog.text <> pg_catalog.format('%I.%I', n.nspname, c.relname)
+             LIMIT 1",
+            &[],
+        )
+        .await?;
+    Ok(!rows.is_empty())
+}

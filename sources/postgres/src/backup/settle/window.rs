@@ -1,0 +1,98 @@
+//! The known state of a database's relations when settling begins, from the plan or the parent
+//! layer.
+
+use holdfast_source::LoggedBackup;
+use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::schema::ParentSchema;
+use crate::backup::plan::{DatabasePlan, relation_plan};
+use crate::layer::catalog::{DatabaseCatalog, RelationStamp, split_relation_id};
+use crate::server::layout::{Layout, Oid};
+
+/// A relation at the start of the window.
+pub(super) struct PlannedRelation {
+    pub(super) layout: Arc<Layout>,
+    pub(super) standing: RelationStamp,
+}
+
+/// The state of the relations at the start of the window.
+#[derive(Default)]
+pub(super) struct Window {
+    /// The relations whose changes make the layer exact.
+    pub(super) planned: BTreeMap<Oid, PlannedRelation>,
+    /// All relations in the parent layer or the plan.
+    pub(super) known: BTreeSet<Oid>,
+    /// The known relations that are covered by OID. Partitions that are only included through their
+    /// parent are not, because they leave when they are detached.
+    pub(super) by_number: BTreeSet<Oid>,
+    /// Whether a known relation was publishable but not published.
+    pub(super) has_unpublished: bool,
+    /// The approximate page at which the parent layer failed to read each relation.
+    pub(super) bad_pages: BTreeMap<Oid, u32>,
+    /// The parent layer's schema, if it has a digest.
+    pub(super) parent_schema: Option<ParentSchema>,
+}
+
+impl Window {
+    pub(super) fn of(
+        backup: &LoggedBackup,
+        plan: &DatabasePlan,
+        planned: &[Relation],
+    ) -> Result<Self, Fault> {
+        let mut window = Self::default();
+        if plan.log.as_ref().is_some_and(|log| log.continues) {
+            let parent = DatabaseCatalog::find(&backup.parent, plan.database)?;
+            let mut parent = parent.ok_or_else(|| {
+                Fault::new(
+                    ErrorCode::InvalidArgument,
+                    format!("the parent's catalog of database {} is missing", plan.name),
+                )
+            })?;
+            window.parent_schema = ParentSchema::take(&mut parent);
+            for entry in parent.relations {
+                if !entry.comes_along {
+                    window.by_number.insert(entry.layout.oid);
+                }
+                window.add(entry.layout, entry.standing);
+            }
+            window.bad_pages.extend(parent.left_out.bad_pages);
+            return Ok(window);
+        }
+        let target = TargetIndex::of(&backup.target);
+        window.known.extend(&plan.covered);
+        window.by_number.extend(&plan.covered);
+        for relation in planned {
+            // A relation without a definition only marks that its name exists.
+            let is_marker = relation.definition.is_empty();
+            if split_relation_id(relation.id).0 == plan.database && !is_marker {
+                let plan = relation_plan(relation)?;
+                if target.covers(&relation.name) {
+                    window.by_number.insert(plan.layout.oid);
+                }
+                window.add(plan.layout, plan.standing);
+            }
+        }
+        Ok(window)
+    }
+
+    /// Whether a relation is backed up by its changes, unless they turn out to be incomplete.
+    pub(super) fn tracks(&self, layout: &Layout) -> bool {
+        layout.is_published() && self.planned.contains_key(&layout.oid)
+    }
+
+    fn add(&mut self, layout: Layout, standing: RelationStamp) {
+        self.known.insert(layout.oid);
+        if !layout.is_published() {
+            return;
+        }
+        if standing.membership.is_none() {
+            self.has_unpublished = true;
+            return;
+        }
+        let layout = Arc::new(layout);
+        self.planned
+            .insert(layout.oid, PlannedRelation { layout, standing });
+    }
+}

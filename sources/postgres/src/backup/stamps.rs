@@ -1,0 +1,194 @@
+//! Stamps, which show whether relations were continuously published and kept the same columns.
+
+use holdfast_types::Fault;
+use std::collections::BTreeMap;
+
+use crate::layer::catalog::{PublicationMark, RelationStamp, from_json};
+use crate::log::hold::is_narrowed;
+use crate::server::layout::Oid;
+use crate::server::session::Session;
+
+/// A relation's stamp, and the transaction that last changed its row in `pg_class`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct StampedRelation {
+    /// The relation's stamp.
+    pub(crate) standing: RelationStamp,
+    /// The low 32 bits of the transaction id.
+    pub(super) file_node_xid: u32,
+    /// Whether any part of the stamp may have changed after the slot was created.
+    pub(super) is_recent: bool,
+}
+
+/// The stamps of a database's relations, and the state of its publication.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct DatabaseStamps {
+    /// The publication, if it exists.
+    pub(crate) publication: Option<PublicationMark>,
+    /// The tables, by OID.
+    pub(crate) relations: BTreeMap<Oid, StampedRelation>,
+}
+
+/// Computes the stamps. Each includes a digest of the transactions that wrote the columns' catalog
+/// rows, because a column that was added and dropped again leaves no other trace. It also covers
+/// the components of their types, because changing an enum label or a composite's attribute changes
+/// the binary format without touching the table.
+///
+/// The slot retains catalog rows from its start, so a row that is not older than its `catalog_xmin`
+/// may be newer than the slot. A relation with a row filter or column list (`$NARROWED`)
+/// counts as unpublished. Transaction ids that are too old to compare count as new, which only
+/// causes an unnecessary full copy.
+const STAMPS: &str = "
+WITH RECURSIVE part(whole, oid) AS (
+    SELECT d.oid, d.typbasetype FROM pg_catalog.pg_type d WHERE d.typtype = 'd'
+    UNION ALL
+    SELECT a.oid, a.typelem FROM pg_catalog.pg_type a WHERE a.typelem <> 0 AND a.typcategory = 'A'
+    UNION ALL
+    SELECT r.rngtypid, r.rngsubtype FROM pg_catalog.pg_range r
+    UNION ALL
+    SELECT r.rngmultitypid, r.rngtypid FROM pg_catalog.pg_range r
+    UNION ALL
+    SELECT t.oid, a.atttypid FROM pg_catalog.pg_type t JOIN pg_catalog.pg_attribute a ON a.attrelid = t.typrelid
+    WHERE t.typtype = 'c' AND a.attnum > 0 AND NOT a.attisdropped AND t.oid >= 16384
+), used(relation, oid) AS (
+    SELECT a.attrelid, a.atttypid FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
+    WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384 AND a.attnum > 0 AND a.atttypid >= 16384
+    UNION
+    SELECT u.relation, p.oid FROM used u JOIN part p ON p.whole = u.oid WHERE p.oid >= 16384
+), made(relation, name, xid) AS (
+    SELECT u.relation, 'a' || t.oid || '.' || a.attnum, a.xmin
+    FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid AND t.typtype = 'c'
+    JOIN pg_catalog.pg_attribute a ON a.attrelid = t.typrelid AND a.attnum > 0
+    UNION ALL
+    SELECT u.relation, 't' || t.oid, t.xmin
+    FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid AND t.typtype = 'b' AND t.typcategory <> 'A'
+    UNION ALL
+    SELECT a.attrelid, 'c' || a.attnum, a.xmin
+    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
+    WHERE c.relkind = 'r' AND a.attrelid >= 16384 AND a.attnum > 0
+), form(relation, digest, age) AS (
+    SELECT relation, pg_catalog.encode(pg_catalog.sha256(pg_catalog.string_agg(
+               name || ':' || xid::pg_catalog.text, ',' ORDER BY name COLLATE \"C\")::pg_catalog.bytea), 'hex'), min(pg_catalog.age(xid))
+    FROM made GROUP BY relation
+), labels(relation, labels, age) AS (
+    SELECT u.relation, pg_catalog.jsonb_object_agg(e.oid::pg_catalog.text, e.xmin::pg_catalog.text)::pg_catalog.text, min(pg_catalog.age(e.xmin))
+    FROM used u JOIN pg_catalog.pg_enum e ON e.enumtypid = u.oid GROUP BY u.relation
+)
+SELECT c.oid,
+       CASE WHEN NOT $NARROWED THEN r.oid END,
+       coalesce(f.digest, ''), coalesce(l.labels, '{}'), c.xmin::pg_catalog.text::pg_catalog.int8,
+       coalesce(least(pg_catalog.age(c.xmin), pg_catalog.age(r.xmin), pg_catalog.age(p.xmin), f.age, l.age)
+                <= pg_catalog.age(s.catalog_xmin), false)
+FROM pg_catalog.pg_class c
+LEFT JOIN pg_catalog.pg_publication p ON p.pubname = $1
+LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
+LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
+LEFT JOIN form f ON f.relation = c.oid
+LEFT JOIN labels l ON l.relation = c.oid
+WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384";
+
+/// Reads the stamps of all tables under the session's snapshot.
+///
+/// # Errors
+/// A query fails.
+pub(crate) async fn read(
+    session: &Session,
+    publication: &str,
+    slot: &str,
+) -> Result<DatabaseStamps, Fault> {
+    let publication_mark = self::publication(session, publication).await?;
+    let sql = STAMPS.replace("$NARROWED", is_narrowed(session));
+    let rows = session.query(&sql, &[&publication, &slot]).await?;
+    let seen = |row: &tokio_postgres::Row| {
+        let seen = StampedRelation {
+            standing: RelationStamp {
+                membership: row.get::<_, Option<u32>>(1).map(Oid),
+                columns: row.get(2),
+                labels: from_json(row.get::<_, &str>(3).as_bytes())?,
+            },
+            file_node_xid: xid_of(row.get(4)),
+            is_recent: row.get(5),
+        };
+        Ok((Oid(row.get(0)), seen))
+    };
+    Ok(DatabaseStamps {
+        publication: publication_mark,
+        relations: rows.iter().map(seen).collect::<Result<_, Fault>>()?,
+    })
+}
+
+/// Reads a publication's mark, if it exists.
+///
+/// # Errors
+/// The query fails.
+pub(crate) async fn publication(
+    session: &Session,
+    name: &str,
+) -> Result<Option<PublicationMark>, Fault> {
+    let rows = session
+        .query(
+            "SELECT oid, xmin::pg_catalog.text::pg_catalog.int8 FROM pg_catalog.pg_publication WHERE pubname = $1",
+            &[&name],
+        )
+        .await?;
+    Ok(rows.first().map(|row| PublicationMark {
+        oid: Oid(row.get(0)),
+        xid: xid_of(row.get(1)),
+    }))
+}
+
+fn xid_of(wide: i64) -> u32 {
+    u32::try_from(wide).unwrap_or_default()
+}
+
+/// The kinds of catalog rows that changed in a database since a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct CatalogChanges {
+    /// Whether schemas changed, so that a table may be found under another's name.
+    pub(super) are_schemas: bool,
+    /// Whether relations, columns or enum labels changed.
+    are_relations: bool,
+}
+
+impl CatalogChanges {
+    pub(crate) fn is_empty(self) -> bool {
+        !self.are_schemas && !self.are_relations
+    }
+}
+
+/// Checks whether a transaction that is not older than `oldest`, a 32-bit id, wrote catalog rows
+/// that affect how rows are read. This is far cheaper than [`read`]. Ids that are too old to
+/// compare count as new.
+///
+/// # Errors
+/// The query fails.
+pub(crate) async fn changed_since(session: &Session, oldest: u32) -> Result<CatalogChanges, Fault> {
+    const CHANGES: &str = "
+WITH since(age) AS (SELECT pg_catalog.age($1::pg_catalog.text::pg_catalog.xid))
+SELECT EXISTS (SELECT FROM pg_catalog.pg_namespace n, since WHERE pg_catalog.age(n.xmin) <= since.age AND n.nspname !~ '^pg_(toast_)?temp_'),
+       EXISTS (SELECT FROM pg_catalog.pg_class c, since WHERE pg_catalog.age(c.xmin) <= since.age AND c.relpersistence <> 't')
+       OR EXISTS (SELECT FROM pg_catalog.pg_attribute a, since WHERE pg_catalog.age(a.xmin) <= since.age AND a.attnum > 0)
+       OR EXISTS (SELECT FROM pg_catalog.pg_enum e, since WHERE pg_catalog.age(e.xmin) <= since.age)";
+    let row = session.query_one(CHANGES, &[&oldest.to_string()]).await?;
+    Ok(CatalogChanges {
+        are_schemas: row.get(0),
+        are_relations: row.get(1),
+    })
+}
+
+/// Whether no row of `pg_class` has changed since a slot's window began.
+///
+/// # Errors
+/// The query fails.
+pub(super) async fn is_older_than_slot(session: &Session, slot: &str) -> Result<bool, Fault> {
+    let rows = session
+        .query(
+            "SELECT NOT EXISTS (SELECT FROM pg_catalog.pg_class c
+                WHERE c.relpersistence <> 't' AND pg_catalog.age(c.xmin) <= pg_catalog.age(s.catalog_xmin))
+             FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $1",
+            &[&slot],
+        )
+        .await?;
+    Ok(rows
+        .first()
+        .is_some_and(|row| row.get::<_, Option<bool>>(0) == Some(true)))
+}

@@ -1,0 +1,15 @@
+//! What a layer stores about a database. Backups write it, and restores read it.
+
+pub mod catalog;
+pub(crate) mod definitions;
+pub(crate) mod description;
+pub(crate) mod entry_writer;
+pub mod fingerprint;
+pub(crate) mod gaps;
+pub(crate) mod lineage;
+pub(crate) mod name_list;
+pub mod omissions;
+pub(crate) mod read_groups;
+pub mod rows;
+pub(crate) mod scratch_dirs;
+pub(crate) mod shared_rows;

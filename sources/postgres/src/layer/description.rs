@@ -1,0 +1,148 @@
+//! The description of a database that accompanies each segment of its log. It has the evidence that
+//! a layer's catalog has too, so the two can be compared. Both parts are stored as JSON.
+
+use holdfast_types::{ErrorCode, Fault, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use crate::layer::catalog::{PublicationMark, RelationStamp, from_json};
+use crate::schema::MaterializedView;
+use crate::schema::definition_marks::{DefinitionMark, ObjectKey};
+use crate::schema::globals::Globals;
+use crate::server::layout::{Lsn, Oid};
+
+/// The newest version of a description.
+pub(crate) const VERSION: u32 = 1;
+
+/// A sequence's last value, and whether it was issued.
+pub(crate) type SequenceState = (i64, bool);
+
+/// The state of a database and its server after a segment's end. It changes rarely.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub(crate) struct Description {
+    pub(crate) version: u32,
+    pub(crate) system_id: u64,
+    pub(crate) timeline: u32,
+    pub(crate) schema: SchemaState,
+    pub(crate) has_large_objects: bool,
+    /// The server's databases that a backup of the whole source would cover.
+    pub(crate) databases: BTreeMap<Oid, String>,
+    pub(crate) globals: Globals,
+    /// The values of the sequences when the description was made.
+    pub(crate) sequences: BTreeMap<Oid, SequenceState>,
+}
+
+/// The part of a description that only DDL changes.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub(crate) struct SchemaState {
+    /// The chain's publication, if it exists.
+    pub(crate) publication: Option<PublicationMark>,
+    pub(crate) marks: BTreeMap<ObjectKey, DefinitionMark>,
+    /// The tables, views and sequences.
+    pub(crate) relations: BTreeMap<Oid, RelationState>,
+    /// The names of some other objects that were new or altered. For display only.
+    pub(crate) names: BTreeMap<ObjectKey, String>,
+    /// Each partition and its parent table.
+    pub(crate) partitions: Vec<(Oid, Oid)>,
+    pub(crate) matviews: Vec<MaterializedView>,
+}
+
+/// One relation in a description.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RelationState {
+    pub(crate) schema: String,
+    pub(crate) name: String,
+    /// Whether it is an ordinary or a partitioned table.
+    pub(crate) is_table: bool,
+    /// Only ordinary tables have a stamp.
+    pub(crate) stamp: Option<RelationStamp>,
+}
+
+/// The part of a segment's description that changes in every round.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub(crate) struct Details {
+    /// The snapshot under which the description was read. If it equals a layer's, the server has
+    /// committed nothing since that layer.
+    pub(crate) snapshot: String,
+    /// The snapshot includes every commit before this position. It may precede the segment's end.
+    pub(crate) visible_before: Lsn,
+    /// The sequences whose values differ from [`Description::sequences`]. `None` means that the
+    /// value could not be read, or that the sequence may have been set back during the segment.
+    pub(crate) sequences: BTreeMap<Oid, Option<SequenceState>>,
+    /// Whether the follower was catching up. The segment's commits may then be later than its time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_behind: bool,
+    /// The tables that were dropped during the segment, if the follower has seen them change.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) dropped: BTreeMap<Oid, DroppedTable>,
+}
+
+/// A table as the previous description had it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct DroppedTable {
+    /// The time of its last change that provably had this definition.
+    pub(crate) until: Timestamp,
+    pub(crate) mark: DefinitionMark,
+    pub(crate) relation: RelationState,
+}
+
+impl Description {
+    /// Decodes a description of any version.
+    ///
+    /// # Errors
+    /// `Corrupted` if it is malformed. `Unsupported` if a newer release wrote it.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Fault> {
+        #[derive(Deserialize)]
+        struct VersionHeader {
+            version: u32,
+        }
+        match from_json::<VersionHeader>(bytes)?.version {
+            ..=VERSION => from_json(bytes),
+            newer => {
+                let message = format!("the log has a description of version {newer}");
+                Err(Fault::new(ErrorCode::Unsupported, message)
+                    .hint("use the version of Holdfast that wrote it, or a newer one"))
+            }
+        }
+    }
+
+    /// Returns the values of the sequences that could be read for a segment.
+    pub(crate) fn sequences_with(&self, details: &Details) -> BTreeMap<Oid, SequenceState> {
+        let mut values = self.sequences.clone();
+        for (oid, value) in &details.sequences {
+            match value {
+                Some(value) => values.insert(*oid, *value),
+                None => values.remove(oid),
+            };
+        }
+        values
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VERSION_1: &str = include_str!("../../../../tests/compat/postgres-log-v1.json");
+
+    #[test]
+    fn version_1_stays_readable() {
+        let both: [serde_json::Value; 2] = serde_json::from_str(VERSION_1).expect("JSON");
+        let [description, details] = both.map(|value| value.to_string());
+        let description = Description::decode(description.as_bytes()).expect("a description");
+        let details: Details = from_json(details.as_bytes()).expect("details");
+        assert_eq!(description.schema.relations[&Oid(16400)].name, "orders");
+        assert_eq!(description.databases[&Oid(16384)], "shop");
+        assert_eq!(details.visible_before, Lsn(32));
+        let until = Timestamp::from_micros(1_700_000_000_000_000);
+        assert_eq!(details.dropped[&Oid(16430)].until, until);
+        let values = [(Oid(16398), (12, true)), (Oid(16420), (1, false))];
+        assert_eq!(description.sequences_with(&details), values.into());
+    }
+
+    #[test]
+    fn a_newer_version_is_rejected() {
+        let fault = Description::decode(br#"{"version":2}"#).expect_err("newer");
+        assert_eq!(fault.code, ErrorCode::Unsupported);
+    }
+}

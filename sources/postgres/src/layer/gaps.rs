@@ -1,0 +1,305 @@
+//! Finds the objects that the log after a layer cannot restore.
+//!
+//! An object is covered only if a later description proves that its definition did not change, and
+//! that all changes to its rows were published. Followers use the result to report gaps and to ask
+//! for a layer. Restores compute it again from the collection, and refuse these objects by name.
+
+use holdfast_env::Env;
+use holdfast_source::{LayerReader, LoggedFollow};
+use holdfast_types::{Fault, RelationId, TableName, Target, Timestamp};
+use std::collections::BTreeSet;
+
+use super::description::Description;
+use crate::layer::catalog::{DatabaseCatalog, RelationEntry, from_json, split_relation_id};
+use crate::layer::lineage::broken;
+use crate::schema::PG_CLASS;
+use crate::schema::definition_marks::{DefinitionState, ObjectKey};
+use crate::schema::globals::Globals;
+use crate::server::layout::Oid;
+
+pub(crate) const NEW: &str = "created since the last backup";
+pub(crate) const ALTERED: &str = "altered since the last backup";
+const DROPPED: &str = "dropped since the last backup";
+const RENAMED: &str = "renamed since the last backup";
+const UNPUBLISHED: &str = "not in the publication all the time";
+const MOVED: &str = "attached or detached since the last backup";
+pub(crate) const NOT_LOGGED: &str = "not in the change log";
+
+/// An object that the log does not cover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Gap {
+    /// The object whose restore is affected. For a partition that moved, this is its parent.
+    pub(crate) key: ObjectKey,
+    /// The schema and name, if the object is a relation and they are known.
+    pub(crate) relation: Option<(String, String)>,
+    pub(crate) reason: String,
+    /// Whether the gap remains after a new layer, as for a table without a key.
+    pub(crate) is_lasting: bool,
+    /// Whether the relation is a partition that moved.
+    pub(crate) is_of_partition: bool,
+}
+
+impl Gap {
+    /// Returns the object's name, if the catalog or the description has it.
+    pub(crate) fn name(&self, now: &Description) -> Option<String> {
+        match &self.relation {
+            Some((schema, name)) => Some(format!("{schema}.{name}")),
+            None => now.schema.names.get(&self.key).cloned(),
+        }
+    }
+}
+
+/// Returns the gaps of a database between a layer and a later description. It ignores the
+/// relations that the chain excludes.
+///
+/// # Errors
+/// `Corrupted` if the layer has no evidence of its definitions, or is from another server.
+pub(crate) fn gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, Fault> {
+    let (Some(then), Some(hold)) = (&base.definitions, &base.hold) else {
+        return Err(broken("the log follows a layer that cannot be followed"));
+    };
+    if (base.system_id, base.timeline) != (now.system_id, now.timeline) {
+        return Err(broken("the log is from another server"));
+    }
+    let exclude = base.left_out.exclude.read()?;
+    let database = base.facts.name.as_str();
+    let excluded = (now.schema.relations.iter())
+        .filter(|(_, it)| exclude.has_table(database, &it.schema, &it.name))
+        .map(|(oid, _)| ObjectKey::new(PG_CLASS, *oid));
+    let marks = DefinitionState {
+        excluded: excluded.collect(),
+        taken_at: Timestamp::default(),
+        snapshot: String::new(),
+        objects: now.schema.marks.clone(),
+    };
+    let mut changed = marks.changed_since(then);
+    let is_published = now.schema.publication == Some(hold.publication);
+    let mut gaps = Vec::new();
+    for entry in &base.relations {
+        let layout = &entry.layout;
+        let key = ObjectKey::new(PG_CLASS, layout.oid);
+        let is_altered = changed.remove(&key);
+        let (reason, is_lasting) = match table_gap(entry, now, is_altered, is_published) {
+            Some(reason) => (reason.to_owned(), false),
+            None if layout.handling.has_rows() && !layout.is_published() => {
+                (layout.handling.to_string(), true)
+            }
+            None => continue,
+        };
+        gaps.push(Gap {
+            key,
+            relation: Some((layout.schema.clone(), layout.name.clone())),
+            reason,
+            is_lasting,
+            is_of_partition: false,
+        });
+    }
+
+    let named = |oid: Oid| match now.schema.relations.get(&oid) {
+        Some(it) => Some((it.schema.clone(), it.name.clone())),
+        None => (base.relation(oid)).map(|it| (it.layout.schema.clone(), it.layout.name.clone())),
+    };
+    for key in changed {
+        let reason = match (
+            then.objects.contains_key(&key),
+            marks.objects.contains_key(&key),
+        ) {
+            (true, true) => ALTERED,
+            (true, false) => DROPPED,
+            (false, _) => NEW,
+        };
+        let relation = key.parts().filter(|(catalog, _)| *catalog == PG_CLASS);
+        gaps.push(Gap {
+            relation: relation.and_then(|(_, oid)| named(oid)),
+            key,
+            reason: reason.to_owned(),
+            is_lasting: false,
+            is_of_partition: false,
+        });
+    }
+
+    // A new partition changes its parent's rows, but not always its parent's definition.
+    let before: BTreeSet<&(Oid, Oid)> = base.partitions.iter().collect();
+    let after: BTreeSet<&(Oid, Oid)> = now.schema.partitions.iter().collect();
+    for (partition, parent) in before.symmetric_difference(&after).copied() {
+        gaps.push(Gap {
+            key: ObjectKey::new(PG_CLASS, *parent),
+            relation: named(*partition),
+            reason: MOVED.to_owned(),
+            is_lasting: false,
+            is_of_partition: true,
+        });
+    }
+
+    // `REFRESH` changes only the file, even if it empties a view or fills an empty one.
+    for view in (base.matviews.iter()).filter(|it| !now.schema.matviews.contains(it)) {
+        let mut relations = now.schema.relations.iter();
+        let same = relations.find(|(_, it)| it.schema == view.schema && it.name == view.name);
+        let Some(key) = same.map(|(oid, _)| ObjectKey::new(PG_CLASS, *oid)) else {
+            continue;
+        };
+        if gaps.iter().all(|gap| gap.key != key) {
+            gaps.push(Gap {
+                key,
+                relation: Some((view.schema.clone(), view.name.clone())),
+                reason: ALTERED.to_owned(),
+                is_lasting: false,
+                is_of_partition: false,
+            });
+        }
+    }
+
+    gaps.retain(|gap| {
+        let partition = gap.relation.as_ref().filter(|_| gap.is_of_partition);
+        !partition.is_some_and(|(schema, name)| exclude.has_table(database, schema, name))
+    });
+    Ok(gaps)
+}
+
+/// Returns why the log has stopped covering one of a layer's relations, if it has.
+fn table_gap(
+    entry: &RelationEntry,
+    now: &Description,
+    is_altered: bool,
+    is_published: bool,
+) -> Option<&'static str> {
+    let layout = &entry.layout;
+    let Some(relation) = now.schema.relations.get(&layout.oid) else {
+        return Some(DROPPED);
+    };
+    if (&relation.schema, &relation.name) != (&layout.schema, &layout.name) {
+        return Some(RENAMED);
+    }
+    if is_altered {
+        return Some(ALTERED);
+    }
+    if !layout.is_published() {
+        return None;
+    }
+    let then = &entry.standing;
+    match &relation.stamp {
+        Some(stamp) if !stamp.has_form_of(then) => Some(ALTERED),
+        Some(stamp) if is_published && then.membership.is_some() => {
+            (stamp.membership != then.membership).then_some(UNPUBLISHED)
+        }
+        _ => Some(UNPUBLISHED),
+    }
+}
+
+/// Returns the databases that a backup of the whole source would now cover, and the layer neither
+/// has nor lists as missing.
+///
+/// # Errors
+/// The chain's exclusions are invalid.
+pub(crate) fn new_databases<'a>(
+    base: &DatabaseCatalog,
+    (known, missing): (&BTreeSet<Oid>, &BTreeSet<String>),
+    now: &'a Description,
+) -> Result<Vec<&'a String>, Fault> {
+    let exclude = base.left_out.exclude.read()?;
+    let new = (now.databases.iter()).filter(|(oid, name)| {
+        !known.contains(*oid) && !missing.contains(*name) && !exclude.has_database(name)
+    });
+    Ok(new.map(|(_, name)| name).collect())
+}
+
+/// The chain's newest layer, as a follower of one database needs it.
+pub(crate) struct BaseState {
+    pub(crate) env: Env,
+    pub(crate) catalog: DatabaseCatalog,
+    globals: Globals,
+    databases: BTreeSet<Oid>,
+    missing: BTreeSet<String>,
+}
+
+impl BaseState {
+    pub(crate) async fn read(
+        env: &Env,
+        database: RelationId,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Self, Fault> {
+        let layer = layer_reader.layers().saturating_sub(1);
+        let databases = layer_reader.databases();
+        let place = databases.iter().position(|id| *id == database);
+        let catalogs = layer_reader.catalogs(layer).await?;
+        let bytes = place.and_then(|place| catalogs.get(place).cloned());
+        let bytes = bytes.ok_or_else(|| broken("the newest of them does not have it"))?;
+        let catalog = env
+            .blocking(move || DatabaseCatalog::decode(&bytes))
+            .await?;
+        if catalog.relation_id(Oid(0)) != database {
+            return Err(broken("its catalogs are out of order"));
+        }
+        let missing = layer_reader.missing_databases().into_iter();
+        Ok(Self {
+            env: env.clone(),
+            globals: from_json(&layer_reader.blob(layer, &catalog.globals).await?)?,
+            catalog,
+            databases: databases
+                .iter()
+                .map(|id| split_relation_id(*id).0)
+                .collect(),
+            missing: missing.map(|(name, _)| name).collect(),
+        })
+    }
+}
+
+/// A follower's summary of its gaps.
+pub(crate) struct GapReport {
+    /// The names of the objects, each with the reason.
+    pub(crate) objects: Vec<(String, String)>,
+    pub(crate) needs_layer: bool,
+}
+
+impl GapReport {
+    pub(crate) fn of(
+        base: &BaseState,
+        now: &Description,
+        request: &LoggedFollow,
+    ) -> Result<Self, Fault> {
+        let catalog = &base.catalog;
+        let target = &request.target;
+        let is_of_tables = matches!(target, Target::Tables(_));
+        let tables = catalog.relations.iter().map(|entry| entry.layout.oid);
+        let tables: BTreeSet<ObjectKey> = tables.map(|oid| ObjectKey::new(PG_CLASS, oid)).collect();
+        // A chain of tables does not care about other relations.
+        let matters = |gap: &Gap| match (&gap.relation, is_of_tables) {
+            (Some((schema, name)), true) => {
+                let name = TableName {
+                    database: catalog.facts.name.clone(),
+                    table: format!("{schema}.{name}"),
+                };
+                tables.contains(&gap.key) || target.covers(&name)
+            }
+            _ => true,
+        };
+        let mut all: Vec<(bool, String, String)> = Vec::new();
+        for gap in gaps(catalog, now)?.into_iter().filter(matters) {
+            let name = gap
+                .name(now)
+                .unwrap_or_else(|| gap.key.describe().to_owned());
+            all.push((gap.is_lasting, name, gap.reason));
+        }
+        let mut add = |is_lasting, name: &str, reason: &str| {
+            all.push((is_lasting, name.to_owned(), reason.to_owned()));
+        };
+        if *target == Target::Source {
+            for name in new_databases(catalog, (&base.databases, &base.missing), now)? {
+                add(false, &format!("database {name}"), NEW);
+            }
+            if base.globals != now.globals {
+                add(false, "roles or tablespaces", ALTERED);
+            }
+        }
+        if !is_of_tables && (now.has_large_objects || catalog.large_objects.count > 0) {
+            add(true, "large objects", NOT_LOGGED);
+        }
+        all.sort_by_key(|(is_lasting, ..)| *is_lasting);
+        Ok(Self {
+            needs_layer: all.first().is_some_and(|(is_lasting, ..)| !is_lasting),
+            objects: (all.into_iter())
+                .map(|(_, name, reason)| (name, reason))
+                .collect(),
+        })
+    }
+}

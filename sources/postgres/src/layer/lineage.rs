@@ -1,0 +1,254 @@
+//! Resolves a relation across a database's consecutive layers: the objects that hold its base rows,
+//! and the layers whose changes apply on top.
+
+use futures::stream::BoxStream;
+use holdfast_source::{LayerReader, TupleBlock};
+use holdfast_types::{ErrorCode, Fault};
+use std::collections::BTreeMap;
+
+use super::catalog::{Content, DatabaseCatalog, RelationEntry};
+use super::shared_rows;
+use crate::log::changes::ChangePosition;
+use crate::server::layout::{Layout, Oid};
+
+/// A layer's catalog of one database.
+#[derive(Debug)]
+pub(crate) struct LayerCatalog {
+    /// The layer's index among those being read.
+    pub(crate) layer: usize,
+    pub(crate) catalog: DatabaseCatalog,
+    places: BTreeMap<Oid, usize>,
+}
+
+impl LayerCatalog {
+    pub(crate) fn new(layer: usize, catalog: DatabaseCatalog) -> Self {
+        let places = catalog
+            .relations
+            .iter()
+            .enumerate()
+            .map(|(place, entry)| (entry.layout.oid, place))
+            .collect();
+        Self {
+            layer,
+            catalog,
+            places,
+        }
+    }
+
+    pub(crate) fn relation(&self, oid: Oid) -> Option<&RelationEntry> {
+        self.catalog.relations.get(*self.places.get(&oid)?)
+    }
+}
+
+/// The base objects to which a relation's changes apply.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Base {
+    /// There is no base.
+    Nothing,
+    /// The objects that the relation's spans wrote, in the layer with this index.
+    Spans(usize),
+    /// The named objects, in the layer with this index.
+    Named(usize, Vec<String>),
+    /// An object shared with other relations, in the layer with this index.
+    Shared(usize, String),
+    /// The relation's state before the first of these layers.
+    Before,
+}
+
+/// One base object of a relation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum BaseObject {
+    /// A tuple object that belongs to this relation alone.
+    Own(String),
+    /// A row object shared with other relations.
+    Shared(String),
+}
+
+impl BaseObject {
+    /// Streams the relation's rows from this object.
+    pub(crate) fn blocks(
+        &self,
+        layer_reader: &dyn LayerReader,
+        layer: usize,
+        relation: Oid,
+    ) -> BoxStream<'static, Result<TupleBlock, Fault>> {
+        match self {
+            Self::Own(name) => layer_reader.tuples(layer, name),
+            Self::Shared(name) => shared_rows::blocks(layer_reader, layer, name, relation),
+        }
+    }
+}
+
+impl Base {
+    /// Returns the layer that has a relation's base objects, and the objects.
+    pub(crate) async fn objects(
+        &self,
+        layers: &[LayerCatalog],
+        relation: Oid,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(usize, Vec<BaseObject>), Fault> {
+        let layer = |place: &usize| {
+            let layer = layers.get(*place);
+            layer.ok_or_else(|| broken("a layer is missing"))
+        };
+        let own = |names: Vec<String>| -> Vec<BaseObject> {
+            names.into_iter().map(BaseObject::Own).collect()
+        };
+        Ok(match self {
+            Self::Nothing | Self::Before => (0, Vec::new()),
+            Self::Named(place, names) => (layer(place)?.layer, own(names.clone())),
+            Self::Shared(place, name) => {
+                let object = BaseObject::Shared(name.clone());
+                (layer(place)?.layer, vec![object])
+            }
+            Self::Spans(place) => {
+                let layer = layer(place)?;
+                let id = layer.catalog.relation_id(relation);
+                (
+                    layer.layer,
+                    own(layer_reader.objects(layer.layer, id).await?),
+                )
+            }
+        })
+    }
+}
+
+/// The base and the changes that make up a relation's rows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    pub(crate) base: Base,
+    /// The indexes of the layers whose changes apply, oldest first.
+    pub(crate) changes: Vec<usize>,
+    /// The truncation that discards all older data.
+    pub(crate) truncated: Option<ChangePosition>,
+}
+
+impl Lineage {
+    /// Resolves a relation that the newest layer has. `truncated` returns the position of a layer's
+    /// last truncation.
+    ///
+    /// # Errors
+    /// `Corrupted` if the layers contradict each other.
+    pub(crate) fn of(
+        layers: &[LayerCatalog],
+        layout: &Layout,
+        truncated: impl Fn(usize, &RelationEntry) -> Option<ChangePosition>,
+    ) -> Result<Self, Fault> {
+        let mut lineage = Self {
+            base: Base::Before,
+            changes: Vec::new(),
+            truncated: None,
+        };
+        for (place, layer) in layers.iter().enumerate().rev() {
+            let entry = layer.relation(layout.oid).ok_or_else(|| {
+                broken(&format!(
+                    "{} is missing from an earlier layer that it depends on",
+                    layout.display_name()
+                ))
+            })?;
+            lineage.base = match &entry.content {
+                Content::Definition => {
+                    return Err(broken("a layer continues a relation that has no rows"));
+                }
+                Content::Whole { objects } => Base::Named(place, objects.clone()),
+                Content::Shared { object } => match layer.catalog.shared.get(*object) {
+                    Some(name) => Base::Shared(place, name.clone()),
+                    None => return Err(broken("a shared object is missing")),
+                },
+                Content::Base | Content::Continued => {
+                    lineage.changes.push(place);
+                    lineage.truncated = truncated(place, entry);
+                    match (&entry.content, lineage.truncated) {
+                        (_, Some(_)) => Base::Nothing,
+                        (Content::Base, None) => Base::Spans(place),
+                        _ => continue,
+                    }
+                }
+            };
+            break;
+        }
+        lineage.changes.reverse();
+        Ok(lineage)
+    }
+}
+
+/// Reads the layers of each database in the newest layer, oldest first.
+///
+/// # Errors
+/// `Corrupted` if the layers are not consecutive.
+pub(crate) async fn read_all(
+    layer_reader: &dyn LayerReader,
+) -> Result<BTreeMap<Oid, Vec<LayerCatalog>>, Fault> {
+    let mut chains: BTreeMap<Oid, Vec<LayerCatalog>> = BTreeMap::new();
+    for layer in 0..layer_reader.layers() {
+        let mut now: BTreeMap<Oid, Vec<LayerCatalog>> = BTreeMap::new();
+        for bytes in layer_reader.catalogs(layer).await? {
+            let catalog = DatabaseCatalog::decode(&bytes)?;
+            let database = catalog.database;
+            let mut chain = chains.remove(&database).unwrap_or_default();
+            append(&mut chain, layer, catalog)?;
+            now.insert(database, chain);
+        }
+        chains = now;
+    }
+    Ok(chains)
+}
+
+/// Reads the layers of one database in a part of a chain, oldest first. The first layer may
+/// continue one that is not read.
+///
+/// # Errors
+/// `Corrupted` if the layers are not consecutive, or the last one lacks the database.
+pub(crate) async fn read_part(
+    layer_reader: &dyn LayerReader,
+    database: Oid,
+) -> Result<Vec<LayerCatalog>, Fault> {
+    let mut chain = Vec::new();
+    for layer in 0..layer_reader.layers() {
+        match DatabaseCatalog::find(&layer_reader.catalogs(layer).await?, database)? {
+            None => chain.clear(),
+            Some(catalog) if layer == 0 => chain.push(LayerCatalog::new(layer, catalog)),
+            Some(catalog) => append(&mut chain, layer, catalog)?,
+        }
+    }
+    match chain.is_empty() {
+        true => Err(broken("the last layer does not contain it")),
+        false => Ok(chain),
+    }
+}
+
+/// Adds a database's next layer, which replaces the older ones unless it continues them.
+fn append(
+    chain: &mut Vec<LayerCatalog>,
+    layer: usize,
+    catalog: DatabaseCatalog,
+) -> Result<(), Fault> {
+    match (catalog.continues, chain.last()) {
+        (true, Some(parent)) => check_follows(&parent.catalog, &catalog)?,
+        (true, None) => return Err(broken("the previous layer is missing")),
+        (false, _) => chain.clear(),
+    }
+    chain.push(LayerCatalog::new(layer, catalog));
+    Ok(())
+}
+
+fn check_follows(parent: &DatabaseCatalog, layer: &DatabaseCatalog) -> Result<(), Fault> {
+    // A layer has a later timeline only if the promoted server's history included its parent.
+    let same_server = parent.system_id == layer.system_id && parent.timeline <= layer.timeline;
+    if same_server && parent.end == layer.start {
+        return Ok(());
+    }
+    Err(broken(&format!(
+        "the layer of database {} that begins at {} does not follow the one that ends at {}",
+        layer.facts.name.escape_debug(),
+        layer.start,
+        parent.end
+    )))
+}
+
+pub(crate) fn broken(why: &str) -> Fault {
+    Fault::new(
+        ErrorCode::Corrupted,
+        format!("the layers of a database do not form a chain: {why}"),
+    )
+}

@@ -1,0 +1,9 @@
+//! The change log: the hold that retains it, its changes and their fold, and the snapshots and page
+//! ranges that it makes exact.
+
+pub mod changes;
+pub mod fold;
+pub mod hold;
+pub mod key;
+pub mod pages;
+pub mod snapshot;

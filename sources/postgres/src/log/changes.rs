@@ -1,0 +1,22 @@
+//! The change log: the row changes committed between two positions, in order.
+//!
+//! It is read through SQL (`pg_logical_slot_peek_binary_changes`), which costs the server a third
+//! as much as a walsender. Reading confirms nothing, so the same window can be read again and
+//! yields the same events at the same positions. Transactions are never buffered. Each event is
+//! passed on as it arrives, so a consumer that stores events must tolerate duplicates.
+
+mod event;
+mod reader;
+mod stored_messages;
+mod time_cut;
+mod translator;
+
+pub use event::{ChangePosition, Event, RowChange, Transaction, Truncation, UnplannedRelation};
+pub(crate) use reader::wait_until_free;
+pub use reader::{
+    CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,
+    wait_until_flushed,
+};
+pub use stored_messages::{MessageFilter, begun_by, erase_time, frame};
+pub use time_cut::TimeCut;
+pub use translator::Translator;

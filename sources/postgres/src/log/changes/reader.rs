@@ -1,0 +1,331 @@
+//! Reads a window of the change log.
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use holdfast_types::{ErrorCode, Fault, Timestamp};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::stored_messages::CollectedMessages;
+use super::{Event, TimeCut, Translator, UnplannedRelation};
+use crate::log::hold;
+use crate::log::snapshot::parse_lsn;
+use crate::server::copy::CopyRows;
+use crate::server::identifier::{identifier_list, literal};
+use crate::server::layout::{Layout, Lsn};
+use crate::server::pgoutput::decode;
+use crate::server::session::Session;
+use crate::server::tuple::{Field, Tuple};
+
+/// The amount of WAL that one read covers, in bytes. Each read decodes again from the slot's
+/// restart position, and the server keeps its whole result in temporary files. Smaller chunks cost
+/// the server time, and larger ones disk space.
+pub const CHUNK: u64 = 512 << 20;
+
+/// The maximum wait for the end of a window to be flushed. PostgreSQL's own bound is three times
+/// `wal_writer_delay`.
+pub const FLUSH_DEADLINE: Duration = Duration::from_secs(60);
+
+/// The maximum wait for another session to release the slot.
+const FREE_DEADLINE: Duration = Duration::from_secs(10);
+
+/// The interval between two polls of the flushed position.
+const FLUSH_POLL: Duration = Duration::from_millis(20);
+
+/// The time that the server may spend decoding before it sends the first change. It decodes a whole
+/// chunk, starting at the slot's restart position, which may double the work.
+const DECODE_DEADLINE: Duration = Duration::from_secs(3600);
+
+/// The number of columns in the result: position, transaction id and message.
+const COLUMNS: usize = 3;
+
+/// Selects the changes to read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WindowRequest {
+    /// The slot.
+    pub slot: String,
+    /// The publications, which must have existed since the start of the window.
+    pub publications: Vec<String>,
+    /// The half-open range of commit LSNs.
+    pub window: Range<Lsn>,
+}
+
+/// Splits a window into chunks of at most [`CHUNK`] bytes of WAL. Reading in chunks only pays off
+/// if the slot advances between them.
+#[must_use]
+pub fn chunks(window: &Range<Lsn>) -> Vec<Range<Lsn>> {
+    let mut chunks = Vec::new();
+    let mut start = window.start;
+    while start < window.end {
+        let end = start.plus(CHUNK).min(window.end);
+        chunks.push(start..end);
+        start = end;
+    }
+    chunks
+}
+
+/// Builds the statement that reads a window.
+#[must_use]
+pub fn peek_statement(request: &WindowRequest) -> String {
+    let publications = identifier_list(request.publications.iter().map(String::as_str));
+    format!(
+        "COPY (SELECT lsn, xid, data FROM pg_catalog.pg_logical_slot_peek_binary_changes({}, {}, NULL, \
+         'proto_version', '1', 'publication_names', {}, 'binary', 'true')) TO STDOUT (FORMAT binary)",
+        literal(&request.slot),
+        literal(&request.window.end.to_string()),
+        literal(&publications),
+    )
+}
+
+/// Waits until the server has flushed its WAL up to `position`. With `synchronous_commit = off`, a
+/// commit is visible before that, but only flushed WAL is decoded and survives a crash.
+///
+/// The session must be outside a transaction. This function commits an empty one to trigger a
+/// flush, which could take seconds on an idle server.
+///
+/// # Errors
+/// A query fails, or [`ErrorCode::DeadlineExceeded`] after [`FLUSH_DEADLINE`].
+pub async fn wait_until_flushed(session: &Session, position: Lsn) -> Result<(), Fault> {
+    if position == Lsn::ZERO {
+        return Ok(());
+    }
+    let waited = tokio::time::timeout(FLUSH_DEADLINE, async {
+        let mut is_asked = session.info().in_recovery;
+        while flushed(session).await? < position {
+            tokio::time::sleep(FLUSH_POLL).await;
+            if !is_asked {
+                // The commit record wakes the WAL writer, which ignores records that no commit
+                // follows.
+                session
+                    .query("SELECT pg_catalog.pg_current_xact_id()", &[])
+                    .await?;
+                is_asked = true;
+            }
+        }
+        Ok(())
+    });
+    waited.await.unwrap_or_else(|_| {
+        Err(Fault::new(
+            ErrorCode::DeadlineExceeded,
+            format!("the server did not flush its WAL to {position} within {FLUSH_DEADLINE:?}"),
+        ))
+    })
+}
+
+/// Waits until no session reads the slot. A session that was closed during a read releases the slot
+/// a moment later. If the wait times out, the following read fails with an error that names the
+/// holder.
+pub(crate) async fn wait_until_free(session: &Session, slot: &str) -> Result<(), Fault> {
+    const READ: &str = "SELECT count(*) > 0 FROM pg_catalog.pg_replication_slots WHERE slot_name::pg_catalog.text = $1 AND active";
+    let waited = tokio::time::timeout(FREE_DEADLINE, async {
+        while session.query_one(READ, &[&slot]).await?.get(0) {
+            tokio::time::sleep(FLUSH_POLL).await;
+        }
+        Ok(())
+    });
+    waited.await.unwrap_or(Ok(()))
+}
+
+async fn flushed(session: &Session) -> Result<Lsn, Fault> {
+    let row = session
+        .query_one(
+            "SELECT (CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() \
+             ELSE pg_catalog.pg_current_wal_flush_lsn() END)::pg_catalog.text",
+            &[],
+        )
+        .await?;
+    parse_lsn(row.get(0))
+}
+
+/// The messages of a window, read from the slot without advancing it.
+#[derive(Debug)]
+pub struct SlotMessages {
+    rows: CopyRows,
+    ahead: Option<Tuple>,
+}
+
+impl SlotMessages {
+    /// Starts reading, as [`ChangeStream::open`] does.
+    ///
+    /// # Errors
+    /// The server returns an error.
+    pub async fn open(session: &Session, request: &WindowRequest) -> Result<Self, Fault> {
+        wait_until_free(session, &request.slot).await?;
+        let stream = session
+            .copy_out_within(DECODE_DEADLINE, &peek_statement(request))
+            .await
+            .map_err(|fault| fault.context("reading the change stream"))?;
+        Ok(Self {
+            rows: CopyRows::new(stream, COLUMNS),
+            ahead: None,
+        })
+    }
+
+    /// Like [`Self::open`], for a slot that another process may advance. Returns `None` if the slot
+    /// has passed the window's start, because the server would silently skip those changes.
+    /// `control` is another session.
+    ///
+    /// # Errors
+    /// The server returns an error, such as `Unavailable` while the slot is in use.
+    pub async fn open_checked(
+        session: &Session,
+        control: &Session,
+        request: &WindowRequest,
+    ) -> Result<Option<Self>, Fault> {
+        let mut messages = Self::open(session, request).await?;
+        // The server decodes the whole window before it sends the first row, and a slot never
+        // moves back. Its position now is therefore an upper bound for the read.
+        messages.ahead = messages.rows.next().await?;
+        let slot = hold::state(control, &request.slot).await?;
+        let is_complete = slot.is_some_and(|slot| slot.confirmed <= request.window.start);
+        Ok(is_complete.then_some(messages))
+    }
+
+    /// Returns the next message, or `None` at the end. Cancel-safe.
+    ///
+    /// # Errors
+    /// As [`ChangeStream::next`].
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
+        let row = match self.ahead.take() {
+            Some(row) => Some(row),
+            None => self.rows.next().await?,
+        };
+        let Some(row) = row else { return Ok(None) };
+        let Some(Field::Value(data)) = row.fields().nth(COLUMNS - 1) else {
+            return Err(Fault::new(
+                ErrorCode::Corrupted,
+                "the change stream has an empty message",
+            ));
+        };
+        Ok(Some(row.bytes().slice_ref(data)))
+    }
+}
+
+/// The origin of a stream's messages.
+#[derive(Debug)]
+enum MessageSource {
+    Slot(SlotMessages),
+    Collection(CollectedMessages),
+}
+
+/// A stream of a window's events. It holds one message in memory.
+#[derive(Debug)]
+pub struct ChangeStream {
+    source: MessageSource,
+    translator: Translator,
+}
+
+impl ChangeStream {
+    /// Starts reading a window without advancing the slot. `session` must be a data session and
+    /// outlive the stream. The end of the window must be flushed ([`wait_until_flushed`]).
+    ///
+    /// # Errors
+    /// The server returns an error.
+    pub async fn open(
+        session: &Session,
+        request: &WindowRequest,
+        layouts: impl IntoIterator<Item = Arc<Layout>>,
+    ) -> Result<Self, Fault> {
+        let messages = SlotMessages::open(session, request).await?;
+        Ok(Self::of_slot(messages, request.window.clone(), layouts))
+    }
+
+    /// Translates the messages of a window that is being read from the slot.
+    pub fn of_slot(
+        messages: SlotMessages,
+        window: Range<Lsn>,
+        layouts: impl IntoIterator<Item = Arc<Layout>>,
+    ) -> Self {
+        Self {
+            source: MessageSource::Slot(messages),
+            translator: Translator::new(window, layouts),
+        }
+    }
+
+    /// Reads a window from the changes of consecutive segments, which must cover it. The stream
+    /// ends before the first commit with a time after `until`.
+    pub fn of_segments(
+        changes: BoxStream<'static, Result<Bytes, Fault>>,
+        window: Range<Lsn>,
+        until: Timestamp,
+        layouts: impl IntoIterator<Item = Arc<Layout>>,
+    ) -> Self {
+        let messages = CollectedMessages::new(changes, window.clone(), until);
+        Self {
+            source: MessageSource::Collection(messages),
+            translator: Translator::new(window, layouts),
+        }
+    }
+
+    /// For a stream of segments, returns where its time has cut it so far.
+    #[must_use]
+    pub fn time_cut(&self) -> Option<&TimeCut> {
+        match &self.source {
+            MessageSource::Slot(_) => None,
+            MessageSource::Collection(messages) => Some(&messages.cut),
+        }
+    }
+
+    /// See [`Translator::unplanned`].
+    pub fn unplanned(&self) -> impl Iterator<Item = &UnplannedRelation> {
+        self.translator.unplanned()
+    }
+
+    async fn message(&mut self) -> Result<Option<Bytes>, Fault> {
+        match &mut self.source {
+            MessageSource::Slot(messages) => messages.next().await,
+            MessageSource::Collection(messages) => messages.next().await,
+        }
+    }
+
+    /// Returns the next event, or `None` at the end of the window. After an error, the events so
+    /// far are correct but incomplete, so read the window again. Cancel-safe.
+    ///
+    /// # Errors
+    /// A server error, [`ErrorCode::Unavailable`] if the connection is lost, or
+    /// [`ErrorCode::Corrupted`] if the stream is malformed.
+    pub async fn next(&mut self) -> Result<Option<Event>, Fault> {
+        while let Some(message) = self.message().await? {
+            if let Some(event) = self.translator.translate(decode(message)?)? {
+                return Ok(Some(event));
+            }
+        }
+        if self.translator.is_between_transactions() {
+            Ok(None)
+        } else {
+            Err(Fault::new(
+                ErrorCode::Corrupted,
+                "the change stream ends inside a transaction",
+            ))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_quoted_twice() {
+        let request = WindowRequest {
+            slot: "s'1".to_owned(),
+            publications: vec!["a\"b'c".to_owned(), "d".to_owned()],
+            window: Lsn(1)..Lsn(0x1_0000_00FF),
+        };
+        let statement = peek_statement(&request);
+        assert!(statement.contains("('s''1', '1/FF', NULL,"), "{statement}");
+        assert!(statement.contains(r#"'"a""b''c","d"'"#), "{statement}");
+    }
+
+    #[test]
+    fn chunks_tile_the_window() {
+        let window = Lsn(7)..Lsn(7 + 2 * CHUNK + 1);
+        let chunks = chunks(&window);
+        assert_eq!(chunks.len(), 3);
+        assert_eq!(chunks[0].start, window.start);
+        assert_eq!(chunks[2].end, window.end);
+        assert!(chunks.windows(2).all(|pair| pair[0].end == pair[1].start));
+        assert!(super::chunks(&(Lsn(5)..Lsn(5))).is_empty());
+    }
+}

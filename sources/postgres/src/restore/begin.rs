@@ -1,0 +1,282 @@
+//! The start of a restore. It checks that everything can be restored, creates the target objects,
+//! and splits the load into spans.
+
+mod in_place;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore, Notes};
+use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::load::absent_tables;
+use super::load::postponed_rows::postpone_generated;
+use super::load::{NoProgress, OnRejection};
+use super::plan::{Contents, OWN_DATABASES, PlannedDatabase};
+use super::select::skipped_objects;
+use super::select::{SelectedDatabase, SelectedRelation};
+use super::{RestoreReporter, Restorer};
+use crate::restore::{DatabaseRestore, is_rejection, usable_tablespaces};
+use crate::schema::DumpTool;
+use crate::schema::globals::GlobalStatement;
+use crate::server::layout::Oid;
+use crate::server::session::Session;
+use crate::server::text_row::run;
+
+/// The minimum number of base objects per span, so that a span is worth a lease.
+const MIN_OBJECTS_PER_SPAN: usize = 2;
+
+/// The maximum number of base objects per span, so that workers can share a table.
+const MAX_OBJECTS_PER_SPAN: usize = 8;
+
+/// The target number of spans for a small database, so that no stream idles for long while the last
+/// ones are loaded.
+const MIN_SPANS_PER_DATABASE: usize = 16;
+
+/// The assumed size of a base object whose size is unknown, in bytes.
+const OBJECT_BYTES: u64 = 64 << 20;
+
+/// Encodes the span bound before a base object (`kind` 0) or a part of the changed rows (`kind` 1).
+pub(super) fn bound(kind: u8, number: u32) -> Bytes {
+    let mut bytes = BytesMut::with_capacity(5);
+    bytes.put_u8(kind);
+    bytes.put_u32(number);
+    bytes.freeze()
+}
+
+impl Restorer {
+    /// See [`holdfast_source::LoggedSource::begin_restore`].
+    ///
+    /// # Errors
+    /// An error that names every object that cannot be restored, or any error from the server or
+    /// the layer reader.
+    pub async fn begin(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Vec<LoggedRelation>, Fault> {
+        let selection = self.selection(restore, layer_reader).await?;
+        let maintenance = self.target.maintenance().await?;
+        let plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
+        plan.refuse()?;
+        plan.note(restore)?;
+        skipped_objects::note_unused(restore, &selection.databases);
+        make_globals(&maintenance, plan.globals, &restore.notes).await?;
+        // Check again, because creating the backup's tablespaces may have failed.
+        let tablespaces = usable_tablespaces(&maintenance).await?;
+        // Only the first database uses this session, so that it is not left idle for long.
+        let mut maintenance = Some(maintenance);
+        let mut relations = Vec::new();
+        for PlannedDatabase {
+            selected,
+            mut definitions,
+            contents,
+        } in plan.databases
+        {
+            let reporter = RestoreReporter::of(restore, &selected.name);
+            let mut skipped = BTreeSet::new();
+            match (contents, maintenance.take()) {
+                (Contents::Database(new), maintenance) => {
+                    definitions.options.tablespaces.clone_from(&tablespaces);
+                    new.create(maintenance, restore.options.owners).await?;
+                    let steps = definitions.steps();
+                    match new.before(&steps, &reporter).await {
+                        Err(fault) if is_rejection(&fault) && selected.chosen().is_none() => {
+                            Box::pin(self.load_extension_tables(
+                                restore,
+                                selected,
+                                &new,
+                                layer_reader,
+                            ))
+                            .await?;
+                            new.before_leniently(&steps, &reporter).await?;
+                        }
+                        other => other?,
+                    }
+                    skipped = absent_tables::look(&new, selected, &reporter).await?;
+                    skipped.extend(postpone_generated(&new, selected).await?);
+                }
+                (Contents::Tables(both), maintenance) => {
+                    drop(maintenance);
+                    let (tables, planned) = *both;
+                    let tool = self.tool(plan.target.major).await?;
+                    tables.prepare(&planned, &tool, &reporter).await?;
+                }
+            }
+            if restore.options.reads_rows() {
+                relations
+                    .extend(cut_all(selected, &skipped, restore.part_size, layer_reader).await?);
+            }
+        }
+        Ok(relations)
+    }
+
+    /// Loads the tables of the extensions that exist so far. A definition may need their rows, such
+    /// as a PostGIS column with a custom coordinate system.
+    async fn load_extension_tables(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        new: &DatabaseRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        if restore.options.schema_only {
+            return Ok(());
+        }
+        let session = new.session().await?;
+        for relation in &database.relations {
+            if absent_tables::is_of_extension(relation)
+                && absent_tables::is_present(&session, &relation.layout).await?
+            {
+                let all = (&KeyRange::all(), OnRejection::Postpone);
+                self.load_range(
+                    restore,
+                    database,
+                    relation,
+                    all,
+                    layer_reader,
+                    &mut NoProgress,
+                )
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the pg_dump that dumps tables under their new names.
+    pub(super) async fn tool(&self, major: u32) -> Result<DumpTool, Fault> {
+        DumpTool::find(self.env(), major, self.tools.as_deref()).await
+    }
+}
+
+/// Returns the fallback name for a default database whose counterpart on the target is not empty.
+/// This applies only when restoring a whole source. Otherwise the user must choose a name. A strict
+/// job gets no fallback, because a different name counts as a problem.
+pub(super) fn spare_name(restore: &LoggedRestore, name: &str) -> Option<String> {
+    let is_own = restore.target == Target::Source && OWN_DATABASES.contains(&name);
+    let may_differ = is_own && !restore.notes.is_strict();
+    may_differ.then(|| format!("{name}_restored_{}", restore.job))
+}
+
+/// Creates all roles in one transaction, and then each tablespace. If a tablespace fails, for
+/// example because its directory is missing, the default one is used.
+async fn make_globals(
+    session: &Session,
+    statements: Vec<GlobalStatement>,
+    notes: &Notes,
+) -> Result<(), Fault> {
+    let context = "cannot create roles";
+    let (spaces, roles): (Vec<_>, Vec<_>) = statements
+        .into_iter()
+        .partition(|statement| statement.name.starts_with("tablespace "));
+    if !roles.is_empty() {
+        let sql: Vec<String> = roles.into_iter().map(|statement| statement.sql).collect();
+        run(session, context, &sql.join(";\n")).await?;
+    }
+    let mut failed = BTreeMap::new();
+    for statement in spaces {
+        if failed.contains_key(&statement.name) {
+            continue;
+        }
+        if let Err(fault) = run(session, &statement.name, &statement.sql).await {
+            // The directory may belong to another server. That "in use" error is not transient, so
+            // continue unless the session is lost.
+            run(session, context, "SELECT 1").await?;
+            notes.add(format!(
+                "cannot create a tablespace, so the default one is used: {fault}"
+            ));
+            failed.insert(statement.name, ());
+        }
+    }
+    Ok(())
+}
+
+/// Splits all of a database's relations into spans, except those in `skipped`.
+async fn cut_all(
+    database: &SelectedDatabase,
+    skipped: &BTreeSet<Oid>,
+    part_size: ByteCount,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<LoggedRelation>, Fault> {
+    let groups = database.groups();
+    // A group skips such relations when it is loaded.
+    let together: BTreeSet<Oid> = groups
+        .iter()
+        .flat_map(|group| &group.relations)
+        .map(|relation| relation.layout.oid)
+        .collect();
+    let apart = database.relations.iter().filter(|relation| {
+        let oid = &relation.layout.oid;
+        !together.contains(oid) && !skipped.contains(oid)
+    });
+    let apart: Vec<&SelectedRelation> = apart.collect();
+    let mut objects = Vec::with_capacity(apart.len());
+    for relation in &apart {
+        objects.push(database.base_objects(relation, layer_reader).await?.1.len());
+    }
+    let per_span = objects_per_span(objects.iter().sum());
+    let relations = apart.into_iter().zip(objects);
+    let cut = relations
+        .map(|(relation, objects)| cut(database, relation, part_size, (objects, per_span)));
+    let together = database.cut_groups().transpose();
+    cut.chain(together).collect()
+}
+
+/// Returns the number of base objects per span, given the total number.
+fn objects_per_span(objects: usize) -> usize {
+    (objects / MIN_SPANS_PER_DATABASE).clamp(MIN_OBJECTS_PER_SPAN, MAX_OBJECTS_PER_SPAN)
+}
+
+/// Splits a relation with `objects` base objects into spans of `per_span` objects.
+fn cut(
+    database: &SelectedDatabase,
+    relation: &SelectedRelation,
+    part_size: ByteCount,
+    (objects, per_span): (usize, usize),
+) -> Result<LoggedRelation, Fault> {
+    let newest = database.newest()?;
+    let oid = relation.layout.oid;
+    let known = newest.relation(oid).and_then(|entry| entry.sum.as_ref());
+    let each = match (known, objects as u64) {
+        (Some(sum), objects @ 1..) => (sum.bytes.0 / objects).max(1),
+        _ => OBJECT_BYTES,
+    };
+    let mut bounds: Vec<(Bytes, u64)> = (0..objects)
+        .step_by(per_span.max(1))
+        .map(|first| {
+            let count = per_span.min(objects - first);
+            let first = u32::try_from(first).unwrap_or(u32::MAX);
+            (bound(0, first), each * count as u64)
+        })
+        .collect();
+    if database.has_changes(relation) {
+        bounds.push((bound(1, 0), part_size.0.max(1)));
+    }
+    let mut spans = Vec::with_capacity(bounds.len());
+    for (number, (start, weight)) in bounds.iter().enumerate() {
+        let range = KeyRange {
+            start: if number == 0 {
+                Bytes::new()
+            } else {
+                start.clone()
+            },
+            end: bounds
+                .get(number + 1)
+                .map_or_else(Bytes::new, |(end, _)| end.clone()),
+        };
+        spans.push((range, ByteCount(*weight)));
+    }
+    Ok(LoggedRelation {
+        relation: Relation {
+            id: newest.catalog.relation_id(oid),
+            name: TableName {
+                database: database.source_name()?.to_owned(),
+                table: relation.layout.display_name(),
+            },
+            created_at: Position::Lsn(holdfast_types::Lsn::ZERO),
+            dropped_at: None,
+            definition: Vec::new(),
+        },
+        spans,
+        settles: false,
+    })
+}

@@ -1,0 +1,398 @@
+//! The end of a restore. It builds the objects that follow the rows, verifies the loaded data, and
+//! publishes.
+
+mod comparison;
+pub(super) mod duplicates;
+pub(super) mod indexes;
+pub(super) mod matviews;
+pub(super) mod publish;
+mod related_objects;
+mod statistics;
+
+use futures::FutureExt;
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{Fault, KeyRange, RowSum};
+use std::collections::BTreeSet;
+
+use self::comparison::compare;
+use self::related_objects::RelatedObjects;
+use super::load::absent_tables::{absent, is_of_extension, is_present};
+use super::load::postponed_rows;
+use super::load::postponed_rows::postponed;
+use super::load::{NoProgress, OnRejection, parts_of, table_of};
+use super::plan::definitions::DatabaseSchema;
+use super::plan::is_bare;
+use super::select::sequence_values::sequence_values;
+use super::select::{SelectedDatabase, TargetDatabase};
+use super::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums};
+use crate::layer::catalog::from_json;
+use crate::layer::fingerprint::fingerprint;
+use crate::restore::{DatabaseRestore, RestoreProgress, TableRestore, TargetFacts, exists};
+use crate::schema::Kind;
+use crate::schema::sequences;
+use crate::schema::sequences::SequenceValue;
+use crate::server::identifier::qualified;
+use crate::server::layout::Oid;
+use crate::server::session::{Purpose, Session};
+use crate::server::text_row::run;
+
+/// The mark that the target's contents were verified. The objects that follow the rows are only
+/// created after it.
+const COMPARED: &str = "phase/compared";
+
+impl Restorer {
+    /// See [`holdfast_source::LoggedSource::finish_restore`]. Finishes the databases one after the
+    /// other, and then publishes them all, unless the job is a restore test.
+    ///
+    /// # Errors
+    /// `Corrupted` if the loaded rows differ from the backup's counts, or any error from the server
+    /// or the layer reader.
+    pub async fn finish(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let selection = self.selection(restore, layer_reader).await?;
+        let maintenance = self.target.maintenance().await?;
+        let target = TargetFacts::read(&maintenance).await?;
+        // Only the first database uses this session, so that it is not left idle for long.
+        let mut maintenance = Some(maintenance);
+        let mut total = RowSum::default();
+        let mut finished = Vec::new();
+        for database in &selection.databases {
+            let definitions = self.definitions(restore, database, &target, layer_reader);
+            let definitions = definitions.await?;
+            if is_bare(restore, database, &definitions.archive) {
+                continue;
+            }
+            let sum = match (
+                self.destination(restore, database).await?,
+                maintenance.take(),
+            ) {
+                (Destination::New(new), maintenance) => {
+                    let server = (&target, maintenance);
+                    self.finish_new(restore, database, &definitions, server, &new, layer_reader)
+                        .boxed()
+                        .await?
+                }
+                (Destination::Existing(tables), maintenance) => {
+                    drop(maintenance);
+                    self.finish_tables(restore, database, &tables, layer_reader)
+                        .boxed()
+                        .await?
+                }
+            };
+            total.merge(&sum);
+            let around = match &database.into {
+                TargetDatabase::New(_) => RelatedObjects::default(),
+                TargetDatabase::Existing(tables) => {
+                    RelatedObjects::of(restore, database, tables, &definitions, &target)?
+                }
+            };
+            if restore.job_options.scratch.is_none() {
+                finished.push((database, around));
+            }
+        }
+        drop(maintenance);
+        restore.steps.begin("publishing", 0, 0);
+        for (database, around) in finished {
+            match self.destination(restore, database).await? {
+                Destination::New(new) => {
+                    let reporter = RestoreReporter::of(restore, &database.name);
+                    new.publish(restore.options.grants, restore.options.owners, &reporter)
+                        .await?
+                }
+                Destination::Existing(tables) => {
+                    Box::pin(self.publish_tables(restore, database, &tables, around)).await?;
+                }
+            }
+        }
+        restore.steps.clear();
+        self.forget(restore.job);
+        Ok(total)
+    }
+
+    async fn finish_new(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        definitions: &DatabaseSchema,
+        (target, maintenance): (&TargetFacts, Option<Session>),
+        new: &DatabaseRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let maintenance = self.target.or_maintenance(maintenance).await?;
+        if !self.target.has_database(&maintenance, new.hidden()).await? {
+            // The database that has the final name is not a restore test's.
+            if new.is_test() {
+                return Err(new.gone());
+            }
+            // An interrupted call has already published the database. Or it is gone, which
+            // publishing will report.
+            return match new.published_name(&maintenance).await? {
+                Some(name) => {
+                    self.refuse_empty(definitions, new, name).await?;
+                    self.read_back(restore, database, name).await
+                }
+                None => Ok(RowSum::default()),
+            };
+        }
+        drop(maintenance);
+        let session = new.session().await?;
+        if !new.marks().exist(&session).await? {
+            if new.is_test() {
+                return Err(new.gone());
+            }
+            drop(session);
+            self.refuse_empty(definitions, new, new.hidden()).await?;
+            return self.read_back(restore, database, new.hidden()).await;
+        }
+        let mut sum = RowSum::default();
+        let steps = definitions.steps();
+        let is_whole = matches!(database.into, TargetDatabase::New(None));
+        if restore.options.reads_rows() {
+            let destination = Destination::New(new.clone());
+            sum = self
+                .settle_rows(restore, database, &destination, &session, layer_reader)
+                .boxed()
+                .await?;
+            if is_whole {
+                let roles = &target.roles;
+                self.large_objects(
+                    restore,
+                    database,
+                    roles,
+                    new.marks(),
+                    &session,
+                    layer_reader,
+                )
+                .await?;
+            }
+        }
+        let reporter = RestoreReporter::of(restore, &database.name);
+        new.indexes(&steps, INDEX_LIMITS, &reporter).await?;
+        if !restore.options.schema_only {
+            let mut values = sequence_values(database, layer_reader).await?;
+            if !is_whole || !database.without.entries.is_empty() {
+                let made: BTreeSet<Oid> = definitions
+                    .subset
+                    .entries
+                    .iter()
+                    .filter(|entry| entry.kind() == Kind::Sequence)
+                    .map(|entry| entry.oid)
+                    .collect();
+                values.retain(|value| made.contains(&value.oid));
+            }
+            if !absent(new.marks(), &session).await?.is_empty() {
+                values = present(&session, values).await?;
+            }
+            for refused in sequences::restore(&session, &values).await? {
+                reporter.problem(&refused, None)?;
+            }
+        }
+        new.after(&steps, INDEX_LIMITS, &reporter).await?;
+        // A restore test refreshes no view, because its query may act on other servers.
+        let mut views = match (restore.options.schema_only || new.is_test(), is_whole) {
+            (false, true) => database.newest()?.catalog.matviews.clone(),
+            _ => Vec::new(),
+        };
+        if !database.without.entries.is_empty() {
+            let made = definitions.subset.entries.iter();
+            let made = made.filter(|entry| entry.kind() == Kind::MaterializedView);
+            let made: BTreeSet<_> = made.map(|it| (it.schema.as_deref(), &it.name)).collect();
+            views.retain(|view| made.contains(&(Some(view.schema.as_str()), &view.name)));
+        }
+        new.fill(&steps, &views, INDEX_LIMITS, &reporter).await?;
+        check_no_crash(session).await?;
+        new.finish(&steps, &reporter).await?;
+        Ok(sum)
+    }
+
+    async fn finish_tables(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        tables: &TableRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let session = tables.session().await?;
+        if !tables.marks().exist(&session).await? {
+            drop(session);
+            // The tables are either published or gone. Publishing reports the latter.
+            tables.publish().await?;
+            return self.read_back(restore, database, &database.name).await;
+        }
+        let mut sum = RowSum::default();
+        if restore.options.reads_rows() {
+            let destination = Destination::Existing(tables.clone());
+            sum = self
+                .settle_rows(restore, database, &destination, &session, layer_reader)
+                .boxed()
+                .await?;
+        }
+        let reporter = RestoreReporter::of(restore, &database.name);
+        if !restore.options.schema_only {
+            let values = sequence_values(database, layer_reader).await?;
+            for refused in tables.sequences(&values).await? {
+                reporter.problem(&refused, None)?;
+            }
+        }
+        tables.finish(INDEX_LIMITS, &reporter).await?;
+        check_no_crash(session).await?;
+        Ok(sum)
+    }
+
+    /// Loads the parts that were postponed, or that a server crash took from unlogged tables. Then
+    /// compares the loaded sums with the backup's, and the target's contents with the sums.
+    async fn settle_rows(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        destination: &Destination,
+        session: &Session,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let marks = destination.marks();
+        let done = marks.with_prefix(session, "part/").await?;
+        let absent = absent(marks, session).await?;
+        let relations = || {
+            let relations = database.relations.iter();
+            relations.filter(|relation| !absent.contains(&relation.layout.oid))
+        };
+        let mut is_compared = !marks.with_prefix(session, COMPARED).await?.is_empty();
+        let groups = database.groups();
+        if !(groups.iter()).all(|group| done.contains(&format!("part/{}", group.part()))) {
+            is_compared = false;
+            let all = KeyRange::all();
+            self.load_groups(restore, database, &all, layer_reader, &mut NoProgress)
+                .await?;
+        }
+        let together = groups.iter().flat_map(|group| &group.relations);
+        let together: BTreeSet<Oid> = together.map(|relation| relation.layout.oid).collect();
+        let postponed = postponed(marks, session).await?;
+        let is_apart = |oid| postponed.contains(oid) || !together.contains(oid);
+        let mut apart: Vec<_> = relations().filter(|it| is_apart(&it.layout.oid)).collect();
+        // Other rows may need those of extensions, and generated columns may need any.
+        apart.sort_by_key(|it| (!is_of_extension(it), !it.layout.generated.is_empty()));
+        for relation in apart {
+            let parts = parts_of(database, relation, layer_reader).await?;
+            let is_done = |part| done.contains(&format!("part/{part}"));
+            if !parts.iter().all(is_done) {
+                is_compared = false;
+                let name = relation.layout.display_name();
+                restore
+                    .steps
+                    .begin(format!("remaining rows of {}", name.escape_debug()), 0, 0);
+                let all = (&KeyRange::all(), OnRejection::LeaveOut);
+                self.load_range(
+                    restore,
+                    database,
+                    relation,
+                    all,
+                    layer_reader,
+                    &mut NoProgress,
+                )
+                .await?;
+            }
+        }
+        let mut sums = Sums::new();
+        for (part, note) in marks.part_notes(session).await? {
+            let oid = table_of(&part).ok_or_else(|| {
+                super::select::broken("the records of the loaded parts are damaged")
+            })?;
+            let sum: RowSum = from_json(note.as_bytes())?;
+            sums.entry(oid).or_default().merge(&sum);
+        }
+        let mut total = RowSum::default();
+        for relation in relations() {
+            let loaded = sums.get(&relation.layout.oid).copied().unwrap_or_default();
+            compare(database, relation, &loaded)?;
+            total.merge(&loaded);
+        }
+        let reporter = RestoreReporter::of(restore, &database.name);
+        let differing = postponed_rows::report(database, destination, session, &reporter).await?;
+        total.rows.0 = total.rows.0.saturating_sub(differing.missing_rows);
+        if !is_compared && !restore.options.schema_only {
+            let exact = relations().filter(|it| !differing.tables.contains(&it.layout.oid));
+            let tables = database.relations.len();
+            reporter.phase("comparing the rows", tables, total.bytes.0);
+            let compared =
+                self.compare_held(database, exact.collect(), destination, &sums, &reporter);
+            if let Err(fault) = compared.await {
+                // The mismatch may come from a server crash just before, which empties unlogged
+                // tables but damages nothing. In that case this session, which predates the
+                // comparison's, is broken. Its error causes a retry that reloads them.
+                marks.exist(session).await?;
+                return Err(fault);
+            }
+            let phase = COMPARED.trim_start_matches("phase/");
+            marks.flush(session, phase).await?;
+        }
+        Ok(total)
+    }
+
+    /// Fails if an earlier call finished a database with tables, but the database is now empty. It
+    /// must have been dropped externally.
+    async fn refuse_empty(
+        &self,
+        definitions: &DatabaseSchema,
+        new: &DatabaseRestore,
+        place: &str,
+    ) -> Result<(), Fault> {
+        let mut made = definitions.subset.entries.iter();
+        match made.any(|entry| entry.label == "TABLE") && self.target.is_vacant(place).await? {
+            true => Err(new.gone()),
+            false => Ok(()),
+        }
+    }
+
+    /// Computes the row sum of the data that an interrupted call restored.
+    async fn read_back(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        place: &str,
+    ) -> Result<RowSum, Fault> {
+        let mut total = RowSum::default();
+        if restore.options.schema_only {
+            return Ok(total);
+        }
+        let session = self.target.connect(place, Purpose::Data).await?;
+        for relation in &database.relations {
+            let layout = &relation.layout;
+            let may_be_absent = is_of_extension(relation) || database.chosen().is_none();
+            if may_be_absent && !is_present(&session, layout).await? {
+                continue;
+            }
+            let (mut schema, mut table) = (&layout.schema, &layout.name);
+            if let TargetDatabase::Existing(tables) = &database.into
+                && let Some(staged) = tables.iter().find(|staged| staged.oid == layout.oid)
+            {
+                (schema, table) = (&staged.to_schema, &staged.to_name);
+            }
+            total.merge(&fingerprint(&session, layout, schema, table).await?);
+        }
+        Ok(total)
+    }
+}
+
+/// Closes the session, and fails if it was lost. The server may then have crashed and emptied the
+/// unlogged tables, which the next attempt loads again.
+async fn check_no_crash(session: Session) -> Result<(), Fault> {
+    run(&session, "cannot finish the restore", "SELECT").await
+}
+
+/// Keeps the values whose sequences exist. Those of a missing extension or table may not.
+async fn present(
+    session: &Session,
+    values: Vec<SequenceValue>,
+) -> Result<Vec<SequenceValue>, Fault> {
+    let mut present = Vec::with_capacity(values.len());
+    for value in values {
+        let name = qualified(&value.schema, &value.name);
+        if exists(session, "to_regclass", &name).await? {
+            present.push(value);
+        }
+    }
+    Ok(present)
+}

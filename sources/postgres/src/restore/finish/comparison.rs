@@ -1,0 +1,230 @@
+//! Verifies a restore. It compares the loaded rows with the backup's counts, and the target's
+//! contents with the loaded rows.
+
+use futures::TryFutureExt;
+use holdfast_types::{ErrorCode, Fault, RowSum};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use tokio_postgres::types::Type;
+
+use crate::layer::fingerprint::{RowForms, fingerprint};
+use crate::layer::read_groups::{ReadGroup, groups};
+use crate::restore::select::{SelectedDatabase, SelectedRelation};
+use crate::restore::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums, lock};
+use crate::restore::{LoadTarget, RestoreProgress, run_on_sessions};
+use crate::server::layout::{Column, FIRST_USER_OID, Handling, Layout, Oid, WholeReason};
+use crate::server::session::Session;
+use crate::server::text_row::LONG_DEADLINE;
+
+/// The maximum size of a table that is read back and checksummed, in bytes. For larger tables, the
+/// server only counts the rows.
+const SUMMED_BYTES: u64 = 16 << 20;
+
+/// The maximum size of a table that is read back together with others, in bytes.
+const TOGETHER_BYTES: u64 = 1 << 20;
+
+impl Restorer {
+    /// Compares each table in its hidden location with the rows that were loaded.
+    ///
+    /// # Errors
+    /// `Corrupted`, naming the first table that differs, or a server error.
+    pub(super) async fn compare_held(
+        &self,
+        database: &SelectedDatabase,
+        relations: Vec<&SelectedRelation>,
+        destination: &Destination,
+        loaded: &Sums,
+        reporter: &RestoreReporter,
+    ) -> Result<(), Fault> {
+        let sum_of = |relation: &SelectedRelation| {
+            let sum = loaded.get(&relation.layout.oid);
+            sum.copied().unwrap_or_default()
+        };
+        let session = destination.data_session().await?;
+        let groups = small_groups(&session, database, &relations, destination, loaded).await?;
+        destination.pass_on(session);
+        let same = self.same_in_groups(groups, destination, loaded).await?;
+        let (same, mut queue): (Vec<_>, Vec<_>) = relations
+            .into_iter()
+            .partition(|relation| same.contains(&relation.layout.oid));
+        for relation in same {
+            reporter.ended(&relation.layout.display_name(), sum_of(relation).bytes.0);
+        }
+        queue.sort_by_key(|relation| sum_of(relation).bytes);
+        let largest_first = queue.into_iter().rev();
+        run_on_sessions(
+            INDEX_LIMITS.sessions,
+            largest_first,
+            |relations| async move {
+                let session = destination.data_session().await?;
+                for relation in relations {
+                    let (name, sum) = (relation.layout.display_name(), sum_of(relation));
+                    reporter.started(&name);
+                    let target = destination.load_target(database, &relation.layout)?;
+                    compare_one(&session, &relation.layout, &target, &sum).await?;
+                    reporter.ended(&name, sum.bytes.0);
+                }
+                destination.pass_on(session);
+                Ok(())
+            },
+        )
+        .await
+    }
+
+    /// Checksums groups of small tables, and returns the tables that match the loaded rows. The
+    /// others are then compared individually, which identifies the mismatch.
+    async fn same_in_groups(
+        &self,
+        groups: Vec<ReadGroup>,
+        destination: &Destination,
+        loaded: &Sums,
+    ) -> Result<BTreeSet<Oid>, Fault> {
+        let same = &Mutex::new(BTreeSet::new());
+        run_on_sessions(INDEX_LIMITS.sessions, groups, |groups| async move {
+            let session = destination.data_session().await?;
+            for group in groups {
+                let group = Arc::new(group);
+                let fetched = group.fetch(None, &session);
+                let rows = fetched.and_then(|blocks| group.split(self.env(), blocks));
+                let rows = rows.await.unwrap_or_default();
+                for (layout, held) in group.relations.iter().zip(rows) {
+                    if held.sum == loaded.get(&layout.oid).copied().unwrap_or_default() {
+                        lock(same).insert(layout.oid);
+                    }
+                }
+            }
+            destination.pass_on(session);
+            Ok(())
+        })
+        .await?;
+        Ok(std::mem::take(&mut lock(same)))
+    }
+}
+
+/// Groups the small tables that can be checksummed, under their hidden names.
+async fn small_groups(
+    session: &Session,
+    database: &SelectedDatabase,
+    relations: &[&SelectedRelation],
+    destination: &Destination,
+    loaded: &Sums,
+) -> Result<Vec<ReadGroup>, Fault> {
+    let mut tables = Vec::new();
+    for relation in relations {
+        let layout = &relation.layout;
+        let target = destination.load_target(database, layout)?;
+        let sum = loaded.get(&layout.oid).copied().unwrap_or_default();
+        let is_read = !layout.columns.is_empty() && sum.bytes.0 <= TOGETHER_BYTES;
+        if is_read && is_summed(session, layout, &target, &sum) {
+            tables.push((layout, target));
+        }
+    }
+    let named = tables
+        .iter()
+        .map(|(layout, target)| (*layout, &*target.schema, &*target.table));
+    let named: Vec<_> = named.collect();
+    let forms = RowForms::read_all(session, &named).await?;
+    let held = tables.iter().map(|(layout, target)| {
+        Arc::new(Layout {
+            schema: target.schema.clone(),
+            name: target.table.clone(),
+            ..Layout::clone(layout)
+        })
+    });
+    // The tables have no indexes, unless the comparison is repeated late. A table that cannot
+    // be read for that reason is compared individually.
+    let none = BTreeSet::new();
+    let size = |layout: &Layout| loaded.get(&layout.oid).map_or(0, |sum| sum.bytes.0);
+    Ok(groups(held.zip(forms), &none, size))
+}
+
+async fn compare_one(
+    session: &Session,
+    layout: &Layout,
+    target: &LoadTarget,
+    loaded: &RowSum,
+) -> Result<(), Fault> {
+    let is_same = if is_summed(session, layout, target, loaded) {
+        let held = fingerprint(session, layout, &target.schema, &target.table);
+        held.await? == *loaded
+    } else if let Some(rows) = count(session, layout, target).await? {
+        rows == loaded.rows.0
+    } else {
+        true
+    };
+    if is_same {
+        return Ok(());
+    }
+    Err(Fault::new(
+        ErrorCode::Corrupted,
+        format!(
+            "table {}: {} rows were loaded, but the target's rows differ from them",
+            layout.display_name().escape_debug(),
+            loaded.rows.0
+        ),
+    )
+    .hint("something else wrote to the target: cancel this restore and start it again"))
+}
+
+/// Whether the table's checksum is cheap to compute and must equal that of the loaded rows.
+fn is_summed(session: &Session, layout: &Layout, target: &LoadTarget, loaded: &RowSum) -> bool {
+    let mut columns = layout.columns.iter();
+    loaded.bytes.0 <= SUMMED_BYTES
+        && layout.handling != Handling::Whole(WholeReason::ExtensionConfiguration)
+        && session.info().server_encoding == target.encoding
+        && columns.all(reads_back_unchanged)
+}
+
+/// Whether the server sends a column's values exactly as it received them. It drops a leading
+/// newline from XML.
+fn reads_back_unchanged(column: &Column) -> bool {
+    let is_xml = [Type::XML.oid(), Type::XML_ARRAY.oid()].contains(&column.type_oid.0);
+    !column.as_text && column.type_oid < FIRST_USER_OID && !is_xml
+}
+
+/// Counts the rows of a table that can have come from the load. Returns `None` if they cannot be
+/// distinguished from an extension's own rows.
+async fn count(
+    session: &Session,
+    layout: &Layout,
+    target: &LoadTarget,
+) -> Result<Option<u64>, Fault> {
+    let is_configuration = layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration);
+    if is_configuration && layout.filter.is_none() {
+        return Ok(None);
+    }
+    let name = session.spelling().qualified(&target.schema, &target.table);
+    let filter = layout.filter.as_deref().unwrap_or_default();
+    let sql = format!("SELECT count(*) FROM ONLY {name} {filter}");
+    let row = session
+        .within(LONG_DEADLINE, session.client().query_one(&sql, &[]))
+        .await?;
+    Ok(u64::try_from(row.get::<_, i64>(0)).ok())
+}
+
+/// Compares the loaded rows with the backup's count and checksum, if it has them.
+pub(crate) fn compare(
+    database: &SelectedDatabase,
+    relation: &SelectedRelation,
+    loaded: &RowSum,
+) -> Result<(), Fault> {
+    if database.upto.is_some() {
+        return Ok(());
+    }
+    let Some(entry) = database.newest()?.relation(relation.layout.oid) else {
+        return Ok(());
+    };
+    let same_rows = entry.rows.is_none_or(|rows| rows == loaded.rows.0);
+    if same_rows && entry.sum.is_none_or(|sum| sum == *loaded) {
+        return Ok(());
+    }
+    Err(Fault::new(
+        ErrorCode::Corrupted,
+        format!(
+            "table {}: {} rows were loaded, but they differ from the rows that were backed up",
+            relation.layout.display_name().escape_debug(),
+            loaded.rows.0
+        ),
+    )
+    .hint("cancel this restore, verify the backup, and restore an earlier layer if it is damaged"))
+}

@@ -1,0 +1,363 @@
+//! Loads rows with `COPY … (FORMAT binary)`, each part exactly once.
+
+use super::rejected_rows::copy_leniently;
+use crate::restore::destination::marks::{Marks, leave_transaction};
+use crate::restore::destination::search_paths::set_path;
+use crate::schema::globals::DatabaseFacts;
+use crate::server::copy::CopyWriter;
+use crate::server::identifier::{Spelling, literal, qualified, quote};
+use crate::server::layout::{Column, Layout};
+use crate::server::session::{Session, fault as session_fault, sql_state};
+use crate::server::text_row::{ask, run};
+use bytes::Bytes;
+use futures::{SinkExt, Stream, TryStreamExt};
+use holdfast_types::{ErrorCode, Fault};
+use std::collections::BTreeMap;
+
+/// The size of one message, in bytes. It is large enough that framing is negligible, and small
+/// enough that the server parses one while the next is in transit. It also stays below the server's
+/// message limit, which a single row may exceed.
+const MESSAGE_BYTES: usize = 256 * 1024;
+
+/// The temporary table for rows with text-format columns.
+const HALFWAY: &str = "holdfast_halfway";
+
+/// The SQLSTATE of an error that user code in the database raised.
+const RAISED: &str = "P0001";
+
+/// A table to load rows into.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LoadTarget {
+    /// The table's current schema.
+    pub schema: String,
+    /// The table's current name.
+    pub table: String,
+    /// The columns of the rows, in their order.
+    pub columns: Vec<Column>,
+    /// The encoding of text in the rows, which is that of the source database.
+    pub encoding: String,
+    /// The search path for the functions of its columns and checks. `None` uses the session's.
+    pub search_path: Option<String>,
+    /// Whether rows that the server rejects are left out and counted. Otherwise their part fails.
+    pub is_lenient: bool,
+}
+
+impl LoadTarget {
+    /// Creates the target for a layout's table, under its own name.
+    #[must_use]
+    pub fn of(layout: &Layout, facts: &DatabaseFacts) -> Self {
+        Self {
+            schema: layout.schema.clone(),
+            table: layout.name.clone(),
+            columns: layout.columns.clone(),
+            encoding: facts.locale.encoding.clone(),
+            search_path: None,
+            is_lenient: false,
+        }
+    }
+}
+
+/// A block of complete, validated rows in `COPY … BINARY` format.
+#[derive(Debug, Clone, Default)]
+pub struct RowBlock {
+    /// The rows, without the format's header and trailer.
+    pub bytes: Bytes,
+    /// Their number.
+    pub rows: u64,
+}
+
+/// The outcome of loading a part.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoadOutcome {
+    /// The rows were loaded and are durable.
+    Loaded {
+        /// The number of rows.
+        rows: u64,
+    },
+    /// The part was already loaded, so nothing was read.
+    AlreadyLoaded,
+}
+
+/// Loads one part of a table in its own transaction, together with its mark. Loading it again,
+/// concurrently or later, changes nothing. If the future is dropped, the part is rolled back when
+/// the session is closed or reused.
+///
+/// After the last row it calls `note`, and keeps the result with the part until the restore ends.
+///
+/// # Errors
+/// A server error, which never contains a row value, or an error from `rows`.
+pub async fn load_noted(
+    session: &Session,
+    marks: &Marks,
+    target: &LoadTarget,
+    part: &str,
+    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
+    note: impl FnOnce() -> Option<String> + Send,
+) -> Result<LoadOutcome, Fault> {
+    let mark = format!("part/{part}");
+    let begun = if is_unlogged(session, target).await? {
+        marks.begin_fleeting(session, &mark).await?
+    } else {
+        marks.begin(session, &mark).await?
+    };
+    if !begun {
+        return Ok(LoadOutcome::AlreadyLoaded);
+    }
+    let context = format!("cannot load {}.{}", target.schema, target.table);
+    let loaded = match target.is_lenient {
+        true => {
+            Box::pin(copy_leniently(
+                session,
+                (marks, part),
+                target,
+                rows,
+                &context,
+            ))
+            .await
+        }
+        false => copy(session, target, rows, &context).await,
+    };
+    match loaded {
+        Ok(rows) => {
+            let noted = note().map_or(String::new(), |note| marks.note_statement(part, &note));
+            let end = format!("{noted} COMMIT");
+            run(session, &context, &end).await?;
+            Ok(LoadOutcome::Loaded { rows })
+        }
+        Err(fault) => {
+            let _ = run(session, &context, "ROLLBACK").await;
+            Err(fault)
+        }
+    }
+}
+
+/// Like [`load_noted`], but only reads the rows. The mark and the note record that they were read.
+///
+/// # Errors
+/// As [`load_noted`].
+pub(crate) async fn verify_noted(
+    session: &Session,
+    marks: &Marks,
+    part: &str,
+    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
+    note: impl FnOnce() -> Option<String> + Send,
+) -> Result<LoadOutcome, Fault> {
+    let context = "cannot record the verification result";
+    let mark = format!("part/{part}");
+    if marks.with_prefix(session, &mark).await?.contains(&mark) {
+        return Ok(LoadOutcome::AlreadyLoaded);
+    }
+    // Read the rows outside a transaction, because the collection may be slow and nothing is
+    // written until the end.
+    let mut rows = std::pin::pin!(rows);
+    let mut count = 0;
+    while let Some(block) = rows.try_next().await? {
+        count += block.rows;
+    }
+    if !marks.begin(session, &mark).await? {
+        return Ok(LoadOutcome::AlreadyLoaded);
+    }
+    let noted = note().map_or(String::new(), |note| marks.note_statement(part, &note));
+    let end = format!("{noted} COMMIT");
+    run(session, context, &end).await?;
+    Ok(LoadOutcome::Loaded { rows: count })
+}
+
+/// Selects LZ4 for the session's TOAST compression, if the server supports it and the default was
+/// not changed. PGLZ takes several times as long for about the same size. A column with its own
+/// method keeps it, and readers see no difference.
+///
+/// # Errors
+/// The server returns an error.
+pub(crate) async fn prefer_fast_compression(session: &Session) -> Result<(), Fault> {
+    let sql = "SELECT pg_catalog.set_config(name, 'lz4', false) FROM pg_catalog.pg_settings \
+         WHERE name = 'default_toast_compression' AND source = 'default' AND 'lz4' = ANY (enumvals)";
+    run(session, "cannot set up a session", sql).await
+}
+
+/// Whether the table is unlogged, so that a server crash discards its loaded rows.
+async fn is_unlogged(session: &Session, target: &LoadTarget) -> Result<bool, Fault> {
+    leave_transaction(session).await?;
+    let sql = format!(
+        "SELECT relpersistence = 'u' FROM pg_catalog.pg_class WHERE oid = {}::pg_catalog.regclass",
+        literal(&qualified(&target.schema, &target.table))
+    );
+    let rows = ask(session, "cannot find the table to load", &sql).await?;
+    Ok(rows.first().is_some_and(|row| row.flag(0)))
+}
+
+/// Copies rows into a table, in the session's transaction. Returns their number.
+pub(crate) async fn copy(
+    session: &Session,
+    target: &LoadTarget,
+    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
+    context: &str,
+) -> Result<u64, Fault> {
+    let table = qualified(&target.schema, &target.table);
+    if target.columns.iter().any(|column| column.as_text) {
+        run(session, context, &halfway_statement(target, &table)).await?;
+        let halfway = format!("pg_temp.{}", quote(HALFWAY));
+        let count = copy_into(session, &halfway, target, rows, context).await?;
+        let sql = onward_statement(session, target, &table, context).await?;
+        // An error from a text cast quotes the value.
+        run(session, context, &sql).await.map_err(without_values)?;
+        run(session, context, &format!("TRUNCATE {halfway}")).await?;
+        return Ok(count);
+    }
+    copy_into(session, &table, target, rows, context).await
+}
+
+async fn copy_into(
+    session: &Session,
+    table: &str,
+    target: &LoadTarget,
+    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
+    context: &str,
+) -> Result<u64, Fault> {
+    let fault =
+        |error: tokio_postgres::Error| without_values(session_fault(&error).context(context));
+    if target.columns.is_empty() {
+        return insert_empty(session, table, rows, context).await;
+    }
+    // Until the rows end, the server also reads statements in the rows' encoding.
+    let spelling = Spelling::of(&target.encoding);
+    let names: Vec<String> = target
+        .columns
+        .iter()
+        .map(|column| spelling.identifier(&column.name))
+        .collect();
+    let place = if table.starts_with("pg_temp.") {
+        table.to_owned()
+    } else {
+        spelling.qualified(&target.schema, &target.table)
+    };
+    let path = target
+        .search_path
+        .as_deref()
+        .map_or(String::new(), set_path);
+    let encoding = literal(&target.encoding);
+    let settings = format!("{path}SET LOCAL client_encoding = {encoding}");
+    run(session, context, &settings).await?;
+    let sql = format!(
+        "COPY {place} ({}) FROM STDIN (FORMAT binary)",
+        names.join(", ")
+    );
+    let sink = session.client().copy_in::<_, Bytes>(&sql);
+    let sink = sink.await.map_err(fault)?;
+    let mut sink = std::pin::pin!(sink);
+    let mut rows = std::pin::pin!(rows);
+    let mut writer = CopyWriter::new();
+    sink.as_mut().feed(writer.take()).await.map_err(fault)?;
+    while let Some(RowBlock { mut bytes, .. }) = rows.try_next().await? {
+        while !bytes.is_empty() {
+            let message = bytes.split_to(bytes.len().min(MESSAGE_BYTES));
+            sink.as_mut().feed(message).await.map_err(fault)?;
+        }
+    }
+    sink.as_mut().feed(writer.finish()).await.map_err(fault)?;
+    let count = sink.as_mut().finish().await.map_err(fault)?;
+    run(session, context, "SET LOCAL client_encoding = 'UTF8'").await?;
+    Ok(count)
+}
+
+/// Inserts rows that have no columns, because `COPY` does not accept an empty column list.
+async fn insert_empty(
+    session: &Session,
+    table: &str,
+    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
+    context: &str,
+) -> Result<u64, Fault> {
+    let mut rows = std::pin::pin!(rows);
+    let mut count = 0u64;
+    while let Some(block) = rows.try_next().await? {
+        count += block.rows;
+    }
+    let sql = format!("INSERT INTO {table} SELECT FROM pg_catalog.generate_series(1, {count})");
+    run(session, context, &sql).await?;
+    Ok(count)
+}
+
+fn names(columns: &[Column]) -> String {
+    let names: Vec<String> = columns.iter().map(|column| quote(&column.name)).collect();
+    names.join(", ")
+}
+
+/// Builds the statement that creates a temporary table like the target, with text-format columns as
+/// `text`.
+fn halfway_statement(target: &LoadTarget, table: &str) -> String {
+    let columns: Vec<String> = target
+        .columns
+        .iter()
+        .map(|column| {
+            let name = quote(&column.name);
+            if column.as_text {
+                format!("{name}::pg_catalog.text AS {name}")
+            } else {
+                name
+            }
+        })
+        .collect();
+    format!(
+        "CREATE TEMPORARY TABLE IF NOT EXISTS {} ON COMMIT DROP AS SELECT {} FROM ONLY {table} WITH NO DATA",
+        quote(HALFWAY),
+        columns.join(", ")
+    )
+}
+
+/// Builds the statement that moves the rows from the temporary table to the target, casting text
+/// through the input functions of its types.
+async fn onward_statement(
+    session: &Session,
+    target: &LoadTarget,
+    table: &str,
+    context: &str,
+) -> Result<String, Fault> {
+    let sql = format!(
+        "SELECT attname, pg_catalog.format_type(atttypid, atttypmod) FROM pg_catalog.pg_attribute \
+         WHERE attrelid = {}::pg_catalog.regclass AND attnum > 0 AND NOT attisdropped",
+        literal(table)
+    );
+    let rows = ask(session, context, &sql).await?;
+    let types: BTreeMap<String, String> = rows
+        .into_iter()
+        .map(|row| (row.text(0), row.text(1)))
+        .collect();
+    let values: Vec<String> = target
+        .columns
+        .iter()
+        .map(|column| {
+            let name = quote(&column.name);
+            match types.get(&column.name) {
+                // `text` has its own cast to `regclass`, which rejects a dropped table's number.
+                Some(own) if column.as_text => format!("{name}::pg_catalog.bpchar::{own}"),
+                _ => name,
+            }
+        })
+        .collect();
+    Ok(format!(
+        "INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM pg_temp.{}",
+        names(&target.columns),
+        values.join(", "),
+        quote(HALFWAY)
+    ))
+}
+
+/// Removes row values from an error. A failed cast to a reference type quotes the value, and user
+/// code may put anything from a row in its message.
+pub(super) fn without_values(fault: Fault) -> Fault {
+    let Some(state) = sql_state(&fault) else {
+        return fault;
+    };
+    let why = match fault.code {
+        ErrorCode::NotFound => "a value refers to an object that does not exist on the target",
+        _ if state == RAISED => {
+            "user-defined code rejected a row; see the server's log for its message"
+        }
+        _ => return fault,
+    };
+    let place = fault.message.split(':').next().unwrap_or_default();
+    Fault::new(
+        ErrorCode::FailedPrecondition,
+        format!("{place}: {why} ({state})"),
+    )
+}

@@ -1,0 +1,420 @@
+//! Restores a point that lies after a database's newest layer, from the collected log.
+//!
+//! The log becomes one more layer with history, which continues every relation and shares the
+//! newest layer's schema. That is exact for the objects without a gap, and the others are refused.
+
+use holdfast_source::{LayerReader, LogReader, LoggedRestore};
+use holdfast_types::{AsOf, ErrorCode, Fault, HeldRows, Hlc, Position, SegmentId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::log_gaps::{GapFinder, SegmentState};
+use super::short_lived_partitions;
+use super::unknown_objects::UnknownObjects;
+use super::{LayerCatalog, SelectedDatabase};
+use crate::layer::catalog::{Content, DatabaseCatalog, end_after};
+use crate::layer::gaps::ALTERED;
+use crate::layer::scratch_dirs::{ScratchDir, ScratchDirs};
+use crate::log::changes::{ChangeStream, TimeCut};
+use crate::log::fold::{DEFAULT_MEMORY, Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
+use crate::schema::sequences::SequenceValue;
+use crate::server::layout::{Layout, Lsn, Oid};
+
+/// The state at the restore point, as changes to the newest layer. Dropping it removes its files.
+#[derive(Debug)]
+pub(crate) struct LoggedState {
+    rows: NetChanges,
+    ranges: BTreeMap<Oid, RelationRange>,
+    state: SegmentState,
+    /// Dropped after the files.
+    _scratch: ScratchDir,
+}
+
+impl LoggedState {
+    /// Returns a reader that starts at a relation's changed rows, and their number.
+    pub(crate) fn rows_of(&self, relation: Oid) -> (FoldedRows, u64) {
+        let range = self.ranges.get(&relation).copied().unwrap_or_default();
+        (self.rows.rows_from(range), range.rows)
+    }
+
+    /// Replaces a layer's values of sequences with those that were read after the restore point.
+    pub(crate) fn update(&self, values: &mut [SequenceValue]) {
+        self.state.update(values);
+    }
+}
+
+/// The part of a database's log that a restore applies.
+struct LogSelection {
+    as_of: Position,
+    /// The last one contains the restore point.
+    segments: Vec<SegmentId>,
+    state: SegmentState,
+}
+
+/// A restore's use of the collected log.
+pub(crate) struct LogRestore<'a> {
+    pub(crate) restore: &'a LoggedRestore,
+    pub(crate) as_of: Position,
+    pub(crate) log: &'a dyn LogReader,
+    pub(crate) layer_reader: &'a dyn LayerReader,
+    pub(crate) scratch_dirs: &'a Arc<ScratchDirs>,
+}
+
+impl LogRestore<'_> {
+    fn is_upper_bound(&self) -> bool {
+        let point = self.restore.job_options.log_point.as_ref();
+        point.is_some_and(|point| point.is_upper_bound)
+    }
+
+    /// Whether a layer certainly has no commit after the restore point.
+    fn precedes(&self, layer: &DatabaseCatalog) -> bool {
+        let last = self.log.last_segment(layer.relation_id(Oid(0)));
+        let is_early = match self.as_of {
+            Position::Hlc(at) => {
+                let definitions = layer.definitions.as_ref();
+                definitions.is_some_and(|it| it.taken_at <= at.wall)
+            }
+            other => end_after(other).is_ok_and(|upto| layer.end <= upto),
+        };
+        is_early && last.is_none_or(|last| layer.end.0 <= last.end)
+    }
+
+    /// Removes the layers that may have commits after the restore point. Each database of a layer
+    /// has its own end, which only its catalog knows. The log then continues an older layer.
+    pub(crate) fn trim(&self, chains: &mut BTreeMap<Oid, Vec<LayerCatalog>>) {
+        if self.is_upper_bound() {
+            return;
+        }
+        for chain in chains.values_mut() {
+            while chain.len() > 1 && chain.last().is_some_and(|it| !self.precedes(&it.catalog)) {
+                chain.pop();
+            }
+        }
+    }
+
+    /// Extends each database to the restore point.
+    ///
+    /// # Errors
+    /// `NotCovered`, naming all objects whose state at the restore point is unknown.
+    pub(crate) async fn extend(&self, databases: &mut [SelectedDatabase]) -> Result<(), Fault> {
+        let mut unknown = UnknownObjects::default();
+        let mut plans = Vec::new();
+        // Check everything first, because reading the log can take long.
+        for selected in databases.iter() {
+            plans.push(match self.is_upper_bound() {
+                true => Box::pin(self.choose_point(selected)).await?,
+                false => Box::pin(self.check(selected, &mut unknown)).await?,
+            });
+        }
+        unknown.refuse_from_log(self.as_of)?;
+        for (selected, plan) in databases.iter_mut().zip(plans) {
+            if let Some(plan) = plan {
+                Box::pin(self.apply(selected, plan, &mut unknown)).await?;
+            }
+        }
+        unknown.refuse_from_log(self.as_of)
+    }
+
+    /// Checks that the log covers everything that is restored from a database. Returns `None` if
+    /// there is nothing to apply.
+    async fn check(
+        &self,
+        selected: &SelectedDatabase,
+        unknown: &mut UnknownObjects,
+    ) -> Result<Option<LogSelection>, Fault> {
+        let base = &selected.newest()?.catalog;
+        let (name, database) = (base.facts.name.as_str(), base.relation_id(Oid(0)));
+        let is_end = !matches!(self.as_of, Position::Hlc(_)) && end_after(self.as_of)? == base.end;
+        if is_end {
+            return Ok(None);
+        }
+        let Some(last) = self
+            .log
+            .last_segment(database)
+            .filter(|last| self.precedes(base) && last.timeline == base.timeline)
+        else {
+            unknown.add_database(name, "its backup ended later, and no log precedes it");
+            return Ok(None);
+        };
+        let segments = (self.log.segments(database, base.timeline, base.end.0)).await?;
+        let reached = segments.last().map_or(base.end.0, |it| it.end);
+        if reached < last.end {
+            let why = format!("its collected log has a gap at {}", Lsn(reached));
+            unknown.add_database(name, &why);
+            return Ok(None);
+        }
+        let state = match self.as_of {
+            Position::Hlc(at) => {
+                Some((SegmentState::read(self.log, database, last).await?).at(at.wall))
+            }
+            other => SegmentState::including(self.log, database, last, end_after(other)?).await?,
+        };
+        let Some(state) = state else {
+            let why = "a transaction that was still open may have changed definitions before that \
+                       position; a restore as of a time does not depend on it";
+            unknown.add_database(name, why);
+            return Ok(None);
+        };
+        let finder = GapFinder::new(self.restore, selected, self.layer_reader).await?;
+        if finder.is_unchanged(&state) {
+            return Ok(None);
+        }
+        let gaps = finder.find(&state)?;
+        if !gaps.is_empty() {
+            let covered = self.last_covered(&finder, base, segments.clone()).await?;
+            let until = covered.and_then(|it| it.as_of.time());
+            let end = self.layer_reader.named_end(selected.newest()?.layer);
+            unknown.note_covered(until.or(end).unwrap_or(base.ended_at));
+        }
+        for (object, why) in gaps {
+            unknown.add(name, &object, &why);
+        }
+        Ok(Some(LogSelection {
+            as_of: self.as_of,
+            segments,
+            state,
+        }))
+    }
+
+    /// Chooses the last point up to the job's segment that covers everything to restore from a
+    /// database, and notes which it is. Returns `None` for the end of the newest layer.
+    async fn choose_point(
+        &self,
+        selected: &SelectedDatabase,
+    ) -> Result<Option<LogSelection>, Fault> {
+        let base = &selected.newest()?.catalog;
+        let database = base.relation_id(Oid(0));
+        let last = self.log.last_segment(database);
+        let mut found = None;
+        if last.is_some_and(|last| last.timeline == base.timeline && base.end.0 <= last.end) {
+            let segments = (self.log.segments(database, base.timeline, base.end.0)).await?;
+            let finder = GapFinder::new(self.restore, selected, self.layer_reader).await?;
+            found = self.last_covered(&finder, base, segments).await?;
+        }
+        let name = base.facts.name.escape_debug().to_string();
+        self.restore.notes.add(match &found {
+            Some(found) => format!(
+                "database {name}: restoring as of {}, the last time that the collected log covers",
+                AsOf::from(found.as_of)
+            ),
+            None => format!(
+                "database {name}: restoring the end of the backup, as of {}, because the collected log covers no later time",
+                base.ended_at
+            ),
+        });
+        Ok(found)
+    }
+
+    /// Finds the last time after a layer at which its segments cover everything to restore.
+    async fn last_covered(
+        &self,
+        finder: &GapFinder<'_>,
+        base: &DatabaseCatalog,
+        mut segments: Vec<SegmentId>,
+    ) -> Result<Option<LogSelection>, Fault> {
+        let database = base.relation_id(Oid(0));
+        // A changed definition never changes back, so a binary search finds its first segment.
+        let (mut low, mut high) = (0, segments.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            let state = SegmentState::read(self.log, database, segments[middle]).await?;
+            match finder.has_lasting_gap(&state)? {
+                true => high = middle,
+                false => low = middle + 1,
+            }
+        }
+        // That segment may cover a table up to its drop, and those before may lack a sequence.
+        segments.truncate(low + 1);
+        let mut earliest = (base.definitions.as_ref()).map_or(base.ended_at, |it| it.taken_at);
+        let mut best = None;
+        while let Some(last) = segments.last().copied().filter(|it| it.until >= earliest) {
+            let state = SegmentState::read(self.log, database, last).await?;
+            let drops = state.details.dropped.values().map(|table| table.until);
+            let mut times: BTreeSet<Timestamp> = drops.chain([last.until]).collect();
+            times.retain(|time| (earliest..=last.until).contains(time));
+            for time in times.into_iter().rev() {
+                let state = state.clone().at(time);
+                if finder.find(&state)?.is_empty() {
+                    best = Some(LogSelection {
+                        as_of: Hlc::at(time).into(),
+                        segments: segments.clone(),
+                        state,
+                    });
+                    // A table's last change may precede the end of the segment before.
+                    earliest = Timestamp::from_micros(time.as_micros().saturating_add(1));
+                    break;
+                }
+            }
+            segments.pop();
+        }
+        Ok(best)
+    }
+
+    /// Returns the position before the replicated commits that may be later than `time`, if there
+    /// are any, and tells the user which time the database has then.
+    async fn find_dated_end(
+        &self,
+        base: &DatabaseCatalog,
+        segments: &[SegmentId],
+        cut: &TimeCut,
+        time: Timestamp,
+    ) -> Result<Option<Lsn>, Fault> {
+        let Some(undated) = cut.undated().filter(|_| time != Timestamp::MAX) else {
+            return Ok(None);
+        };
+        // A follower that has caught up dates all commits of its segment.
+        let mut end = *undated.start();
+        let earlier = segments.iter().rev().filter(|id| id.until <= time);
+        for id in earlier.take_while(|id| id.end > undated.start().0) {
+            let state = SegmentState::read(self.log, base.relation_id(Oid(0)), *id).await?;
+            if !state.details.is_behind {
+                end = Lsn(id.end);
+                break;
+            }
+        }
+        if end > *undated.end() {
+            return Ok(None);
+        }
+        let before = segments
+            .iter()
+            .filter(|id| id.end <= end.0)
+            .map(|id| id.until);
+        let reached = before.fold(cut.latest().max(base.ended_at), Ord::max);
+        let what = format!(
+            "database {} is restored as of {reached}: it applied replicated transactions around {time}, and their local times are not recorded",
+            base.facts.name.escape_debug()
+        );
+        // The end of another database's log is no time that the user chose.
+        let point = self.restore.job_options.log_point.iter();
+        match point
+            .flat_map(|it| &it.segments)
+            .any(|(.., id)| id.until == time)
+        {
+            true => self.restore.notes.add(what),
+            false => {
+                let later = segments
+                    .last()
+                    .map(|id| format!("restore AS OF {} to get them", id.until));
+                self.restore.notes.problem(what, later.as_deref())?;
+            }
+        }
+        Ok(Some(end))
+    }
+
+    /// Folds the log up to the restore point, and adds it to the database as a layer.
+    async fn apply(
+        &self,
+        selected: &mut SelectedDatabase,
+        plan: LogSelection,
+        unknown: &mut UnknownObjects,
+    ) -> Result<(), Fault> {
+        let (mut segments, state) = (plan.segments, plan.state);
+        let newest = selected.newest()?;
+        let (base, database) = (&newest.catalog, newest.catalog.relation_id(Oid(0)));
+        let (upto, until) = match plan.as_of {
+            Position::Hlc(at) => (Lsn(state.end), at.wall),
+            other => (end_after(other)?, Timestamp::MAX),
+        };
+        if upto.0 > state.end {
+            let message = "the restore point lies after the segment that was chosen for it";
+            return Err(Fault::new(ErrorCode::Internal, message));
+        }
+        if !self.restore.options.reads_rows() {
+            segments.clear();
+        }
+        let layouts: Vec<Arc<Layout>> = (selected.restored_entries()?.into_iter())
+            .map(|entry| Arc::new(entry.layout.clone()))
+            .collect();
+        let changes = self.log.changes(database, segments.clone());
+        let mut stream = ChangeStream::of_segments(changes, base.end..upto, until, layouts);
+        self.restore.steps.begin("reading the collected log", 0, 0);
+        let scratch = self.scratch_dirs.take().await?;
+        let history = fold(&scratch, &mut stream).await?;
+        let upto = match stream.time_cut() {
+            Some(cut) => self
+                .find_dated_end(base, &segments, cut, until)
+                .await?
+                .unwrap_or(upto),
+            None => upto,
+        };
+        let (rows, ranges) = state_at(&scratch, history, upto).await?;
+        self.restore.steps.clear();
+        let changed = stream.unplanned().cloned().collect();
+        let log = (self.log, segments.as_slice());
+        short_lived_partitions::check_log(selected, log, (&state, changed), unknown).await?;
+        for entry in rows
+            .reshaped()
+            .keys()
+            .filter_map(|oid| newest.relation(*oid))
+        {
+            unknown.add(&base.facts.name, &entry.layout.display_name(), ALTERED);
+        }
+
+        let mut catalog = DatabaseCatalog {
+            start: base.end,
+            end: upto,
+            continues: true,
+            history: true,
+            rows: Vec::new(),
+            shared: Vec::new(),
+            versions: Vec::new(),
+            commit_times: Vec::new(),
+            unplanned: Vec::new(),
+            truncations: (rows.truncated().iter())
+                .map(|(oid, last)| (*oid, last.position))
+                .collect(),
+            matviews: state.description.schema.matviews.clone(),
+            ..base.clone()
+        };
+        for entry in &mut catalog.relations {
+            let oid = entry.layout.oid;
+            let range = ranges.get(&oid).copied().unwrap_or_default();
+            if entry.content != Content::Definition {
+                entry.content = Content::Continued;
+            }
+            entry.truncated = rows.truncated().get(&oid).map(|last| last.position);
+            (entry.rows, entry.sum) = (None, None);
+            entry.changes = Some(HeldRows {
+                rows: range.rows,
+                bytes: range.bytes,
+            });
+        }
+        // The catalog still names the objects of the newest layer, so it keeps that layer's index.
+        let layer = LayerCatalog::new(newest.layer, catalog);
+        selected.layers.push(layer);
+        selected.upto = Some(upto);
+        selected.log = Some(LoggedState {
+            rows,
+            ranges,
+            state,
+            _scratch: scratch,
+        });
+        Ok(())
+    }
+}
+
+/// Collects every version of the rows that a stream changes. A later version may lack an unchanged
+/// TOAST value.
+async fn fold(scratch: &ScratchDir, stream: &mut ChangeStream) -> Result<Fold, Fault> {
+    let (env, own) = (scratch.env(), scratch.clone());
+    let versions = env.blocking(move || own.part("log")).await?;
+    let disk = Arc::clone(&env.disk);
+    let fold = Fold::new(KeepVersions::All, disk, &versions, DEFAULT_MEMORY);
+    fold.take(env, stream).await
+}
+
+/// Computes the state after the changes that committed before `upto`.
+async fn state_at(
+    scratch: &ScratchDir,
+    versions: Fold,
+    upto: Lsn,
+) -> Result<(NetChanges, BTreeMap<Oid, RelationRange>), Fault> {
+    let own = scratch.clone();
+    let computing = move || {
+        let history = versions.finish_history()?;
+        let rows = history.as_of(upto, &own.part("state")?, DEFAULT_MEMORY)?;
+        let ranges = rows.relations()?;
+        Ok((rows, ranges))
+    };
+    scratch.env().blocking(computing).await
+}

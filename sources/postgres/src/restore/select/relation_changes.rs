@@ -1,0 +1,480 @@
+//! A relation's net changes across the layers: the final state of its changed rows, and the base
+//! rows that are obsolete.
+//!
+//! The changes of all layers are folded into one sorted file on the worker's disk, with a filter
+//! and an index. History may lack values that an update left unchanged. They come from the row that
+//! had the key at the start of the history, either from an older layer's changes or from the base.
+//! Each such base row is visited exactly once while the base is loaded, and the completed row is
+//! loaded in its place.
+
+use futures::TryStreamExt;
+use holdfast_env::Env;
+use holdfast_source::LayerReader;
+use holdfast_types::{ErrorCode, Fault, RowSum};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::{Base, SelectedDatabase, SelectedRelation};
+use crate::layer::fingerprint::RowForms;
+use crate::layer::rows::{read_final_row, read_version_row, relation_range};
+use crate::layer::scratch_dirs::ScratchDir;
+use crate::log::changes::{Event, Truncation};
+use crate::log::fold::{
+    ChangedKeys, Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op, Version,
+};
+use crate::log::key::Key;
+use crate::restore::RowBlock;
+use crate::server::layout::{Layout, Lsn};
+use crate::server::tuple;
+use crate::server::tuple::Tuple;
+use bytes::{Bytes, BytesMut};
+
+/// The bytes of one relation's changes that are sorted in memory before they spill to disk.
+const SORT_MEMORY: usize = 16 << 20;
+
+/// The size of one batch of changed rows read from disk, in bytes.
+const BATCH_BYTES: usize = 1 << 20;
+
+fn new_fold(scratch: &ScratchDir, keep: KeepVersions, part: &str) -> Result<Fold, Fault> {
+    let disk = Arc::clone(&scratch.env().disk);
+    Ok(Fold::new(keep, disk, &scratch.part(part)?, SORT_MEMORY))
+}
+
+/// The changed rows of a relation. Dropping this removes its files.
+#[derive(Debug)]
+pub(crate) struct RelationChanges {
+    layout: Layout,
+    rows: NetChanges,
+    /// The keys of the obsolete base rows.
+    touched: Mutex<ChangedKeys>,
+    /// The incomplete rows, keyed by the base row that has their missing values.
+    origins: Option<ChangedKeys>,
+    /// Dropped after the files.
+    _scratch: ScratchDir,
+}
+
+impl RelationChanges {
+    /// Reads the changes of all layers.
+    ///
+    /// # Errors
+    /// A full or failing disk, `Corrupted` if the layers contradict each other, or any error from
+    /// the layer reader.
+    pub(crate) async fn read(
+        scratch: &ScratchDir,
+        selected: &SelectedDatabase,
+        relation: &SelectedRelation,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Self, Fault> {
+        let oid = relation.layout.oid;
+        let mut older = blocking(scratch, |scratch| {
+            new_fold(&scratch, KeepVersions::Last, "older")
+        })
+        .await?;
+        let mut history = None;
+        let mut logged = None;
+        for place in &relation.changes {
+            let layer = selected
+                .layers
+                .get(*place)
+                .ok_or_else(|| super::broken("a layer is missing"))?;
+            match selected.history_of(*place) {
+                None => {
+                    let names = &layer.catalog.rows;
+                    let source =
+                        LayerChanges::new(layer_reader, layer.layer, names, &relation.layout, None);
+                    older = source.into_fold(scratch.env(), older).await?;
+                }
+                Some(_) if selected.log.is_some() => {
+                    logged = selected.log.as_ref().map(|log| log.rows_of(oid));
+                }
+                Some(upto) => {
+                    let mut fold = blocking(scratch, |scratch| {
+                        new_fold(&scratch, KeepVersions::All, "history")
+                    })
+                    .await?;
+                    for (of, position) in &layer.catalog.truncations {
+                        if *of == oid && position.commit < upto {
+                            fold.push(Event::Truncate(Truncation {
+                                relations: vec![oid],
+                                position: *position,
+                                xid: 0,
+                                restart_identity: false,
+                            }))?;
+                        }
+                    }
+                    let names = &layer.catalog.versions;
+                    let source = LayerChanges::new(
+                        layer_reader,
+                        layer.layer,
+                        names,
+                        &relation.layout,
+                        Some(upto),
+                    );
+                    history = Some((source.into_fold(scratch.env(), fold).await?, upto));
+                }
+            }
+        }
+        let has_base = relation.base != Base::Nothing;
+        let layout = relation.layout.clone();
+        blocking(scratch, move |scratch| {
+            let older = older.finish()?;
+            let rows = match (history, logged) {
+                (Some((fold, upto)), _) => as_of(&scratch, older, fold, upto, has_base)?,
+                (None, Some(rows)) => complete(&scratch, older, rows, has_base)?,
+                (None, None) => older,
+            };
+            Ok(Self {
+                touched: Mutex::new(rows.touched()?),
+                origins: origins(&scratch, &rows)?,
+                rows,
+                layout,
+                _scratch: scratch,
+            })
+        })
+        .await
+    }
+
+    /// Filters a block of base rows. Keeps the unchanged rows, and adds the changed rows that they
+    /// complete. Adds the result to `sum`. Blocking.
+    ///
+    /// # Errors
+    /// `Corrupted` if a row does not match the layout, or a failing disk.
+    pub(crate) fn filter(
+        &self,
+        bytes: &Bytes,
+        rows: &[Range<usize>],
+        forms: &RowForms,
+        sum: &mut RowSum,
+    ) -> Result<RowBlock, Fault> {
+        if self.rows.entries() == 0 {
+            return unchanged(bytes, rows, self.layout.columns.len(), forms, sum);
+        }
+        let columns = self.layout.columns.len();
+        let (mut kept, mut key_bytes) = (BlockRemainder::of(bytes), Vec::new());
+        let mut touched = self.touched.lock().unwrap_or_else(PoisonError::into_inner);
+        for range in rows {
+            let row = parse(bytes, range, columns)?;
+            let key = Key::of(&row, &self.layout.key)?;
+            let incomplete = match &self.origins {
+                Some(origins) => origins.find(self.layout.oid, &key)?,
+                None => None,
+            };
+            match incomplete {
+                Some(Op::Put {
+                    row: incomplete, ..
+                }) => {
+                    let row = incomplete.filled_from(&row)?;
+                    forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
+                    kept.put(row.bytes());
+                }
+                _ if touched.contains(self.layout.oid, &key)? => {}
+                _ => {
+                    forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
+                    kept.keep(range.clone());
+                }
+            }
+        }
+        Ok(kept.into_block())
+    }
+
+    /// Returns the final changed rows, split into parts of about `part_size` bytes.
+    pub(crate) fn parts(&self, part_size: u64) -> ChangedParts {
+        ChangedParts {
+            rows: self.rows.rows(),
+            part_size: part_size.max(1),
+            left: part_size.max(1),
+            is_over: false,
+        }
+    }
+}
+
+/// Keeps all rows of a block and adds them to `sum`. Blocking.
+///
+/// # Errors
+/// `Corrupted` if a row does not match the layout.
+pub(crate) fn unchanged(
+    bytes: &Bytes,
+    rows: &[Range<usize>],
+    columns: usize,
+    forms: &RowForms,
+    sum: &mut RowSum,
+) -> Result<RowBlock, Fault> {
+    let (mut kept, mut key) = (BlockRemainder::of(bytes), Vec::new());
+    for range in rows {
+        let row = bytes.get(range.clone()).ok_or_else(outside)?;
+        if !tuple::check(row, columns)? {
+            return Err(contradiction("a row of the base copy is missing values"));
+        }
+        forms.add_checked(sum, row, &mut key)?;
+        kept.keep(range.clone());
+    }
+    Ok(kept.into_block())
+}
+
+/// The rows that remain of a block. They stay a slice of it, and are only copied if a row in the
+/// middle is removed or another row is added.
+struct BlockRemainder<'a> {
+    block: &'a Bytes,
+    run: Range<usize>,
+    copied: Option<BytesMut>,
+    rows: u64,
+}
+
+impl<'a> BlockRemainder<'a> {
+    fn of(block: &'a Bytes) -> Self {
+        Self {
+            block,
+            run: 0..0,
+            copied: None,
+            rows: 0,
+        }
+    }
+
+    /// Keeps a row of the block.
+    fn keep(&mut self, row: Range<usize>) {
+        if self.copied.is_none() && (self.rows == 0 || self.run.end == row.start) {
+            let start = if self.rows == 0 {
+                row.start
+            } else {
+                self.run.start
+            };
+            self.run = start..row.end;
+            self.rows += 1;
+        } else {
+            let block = self.block;
+            self.put(block.get(row).unwrap_or_default());
+        }
+    }
+
+    /// Adds a row from outside the block.
+    fn put(&mut self, row: &[u8]) {
+        let (block, run) = (self.block, self.run.clone());
+        let copied = self.copied.get_or_insert_with(|| {
+            let mut copied = BytesMut::with_capacity(block.len());
+            copied.extend_from_slice(block.get(run).unwrap_or_default());
+            copied
+        });
+        copied.extend_from_slice(row);
+        self.rows += 1;
+    }
+
+    fn into_block(self) -> RowBlock {
+        RowBlock {
+            bytes: match self.copied {
+                Some(copied) => copied.freeze(),
+                None => self.block.slice(self.run),
+            },
+            rows: self.rows,
+        }
+    }
+}
+
+fn outside() -> Fault {
+    Fault::new(ErrorCode::Corrupted, "a row lies outside its block")
+}
+
+/// Parses one row of a block.
+pub(crate) fn parse(bytes: &Bytes, range: &Range<usize>, columns: usize) -> Result<Tuple, Fault> {
+    if range.start > range.end || range.end > bytes.len() {
+        return Err(outside());
+    }
+    Tuple::parse(bytes.slice(range.clone()), columns)
+}
+
+async fn blocking<T: Send + 'static>(
+    scratch: &ScratchDir,
+    work: impl FnOnce(ScratchDir) -> Result<T, Fault> + Send + 'static,
+) -> Result<T, Fault> {
+    let own = scratch.clone();
+    scratch.env().blocking(move || work(own)).await
+}
+
+/// One layer's changes to a relation.
+struct LayerChanges<'a> {
+    layer_reader: &'a dyn LayerReader,
+    layer: usize,
+    names: &'a [String],
+    layout: Arc<Layout>,
+    /// With `Some`, reads every version before this position. With `None`, reads the final rows.
+    upto: Option<Lsn>,
+}
+
+impl<'a> LayerChanges<'a> {
+    fn new(
+        layer_reader: &'a dyn LayerReader,
+        layer: usize,
+        names: &'a [String],
+        layout: &Layout,
+        upto: Option<Lsn>,
+    ) -> Self {
+        Self {
+            layer_reader,
+            layer,
+            names,
+            layout: Arc::new(layout.clone()),
+            upto,
+        }
+    }
+
+    async fn into_fold(self, env: &Env, mut fold: Fold) -> Result<Fold, Fault> {
+        if self.names.is_empty() {
+            return Ok(fold);
+        }
+        let range = relation_range(self.layout.oid);
+        let mut batches = self.layer_reader.rows(self.layer, self.names, range);
+        while let Some(batch) = batches.try_next().await? {
+            let (layout, upto) = (Arc::clone(&self.layout), self.upto);
+            let work = move || {
+                for row in &batch {
+                    let entry = match upto {
+                        None => read_final_row(row, &layout)?,
+                        Some(upto) => {
+                            let entry = read_version_row(row, &layout)?;
+                            if entry.version.position.commit >= upto {
+                                continue;
+                            }
+                            entry
+                        }
+                    };
+                    fold.put(entry)?;
+                }
+                Ok::<_, Fault>(fold)
+            };
+            fold = env.blocking(work).await?;
+        }
+        Ok(fold)
+    }
+}
+
+/// Computes the state at `upto` in a history, on top of the older layers' changes. Blocking.
+fn as_of(
+    scratch: &ScratchDir,
+    older: NetChanges,
+    fold: Fold,
+    upto: Lsn,
+    has_base: bool,
+) -> Result<NetChanges, Fault> {
+    let directory = scratch.part("as_of")?;
+    let resolved = fold
+        .finish_history()?
+        .as_of(upto, &directory, SORT_MEMORY)?;
+    let rows = (resolved.rows(), resolved.entries());
+    complete(scratch, older, rows, has_base)
+}
+
+/// Puts the next `count` of a history's final rows on top of the older layers' changes, which may
+/// have their unchanged values. Blocking.
+fn complete(
+    scratch: &ScratchDir,
+    older: NetChanges,
+    (mut rows, count): (FoldedRows, u64),
+    has_base: bool,
+) -> Result<NetChanges, Fault> {
+    let start = older.touched()?;
+    let mut fold = Fold::resume(older, &scratch.part("final")?, SORT_MEMORY)?;
+    for _ in 0..count {
+        let Some(mut entry) = rows.next_entry()? else {
+            return Err(contradiction("changed rows are missing"));
+        };
+        if let Op::Put { row, origin } = &mut entry.op
+            && !row.is_whole()
+        {
+            let key = origin.take().unwrap_or_else(|| entry.version.key.clone());
+            match start.find(entry.version.relation, &key)? {
+                Some(Op::Put { row: before, .. }) => *row = row.filled_from(&before)?,
+                None if has_base => *origin = Some(key),
+                Some(Op::Delete) | None => {
+                    return Err(contradiction("a changed row has no earlier version"));
+                }
+            }
+        }
+        fold.put(entry)?;
+    }
+    fold.finish()
+}
+
+/// Indexes the incomplete rows by the key of the base row that has their missing values. Blocking.
+fn origins(scratch: &ScratchDir, rows: &NetChanges) -> Result<Option<ChangedKeys>, Fault> {
+    let mut fold = new_fold(scratch, KeepVersions::Last, "origins")?;
+    let mut any = false;
+    let mut reader = rows.rows();
+    while let Some(entry) = reader.next_entry()? {
+        let Entry {
+            version,
+            op: Op::Put {
+                row,
+                origin: Some(key),
+            },
+        } = entry
+        else {
+            continue;
+        };
+        any = true;
+        let version = Version { key, ..version };
+        fold.put(Entry {
+            version,
+            op: Op::Put { row, origin: None },
+        })?;
+    }
+    Ok(match any {
+        true => Some(fold.finish()?.touched()?),
+        false => None,
+    })
+}
+
+/// The final rows, split into parts. The split is deterministic.
+#[derive(Debug)]
+pub(crate) struct ChangedParts {
+    rows: FoldedRows,
+    part_size: u64,
+    /// The remaining capacity of the current part, in bytes.
+    left: u64,
+    is_over: bool,
+}
+
+impl ChangedParts {
+    /// Begins the next part. Returns `false` if there is none.
+    pub(crate) fn begin(&mut self) -> bool {
+        self.left = self.part_size;
+        !self.is_over
+    }
+
+    /// Returns the current part's next rows, or none at its end, and adds them to `sum`. Blocking.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub(crate) fn next_rows(
+        &mut self,
+        forms: &RowForms,
+        sum: &mut RowSum,
+    ) -> Result<RowBlock, Fault> {
+        let (mut bytes, mut rows, mut key) = (BytesMut::new(), 0, Vec::new());
+        while self.left > 0 && !self.is_over && bytes.len() < BATCH_BYTES {
+            let Some(entry) = self.rows.next_entry()? else {
+                self.is_over = true;
+                break;
+            };
+            // An incomplete row is loaded with the base row that has its missing values.
+            if let Op::Put { row, origin: None } = entry.op {
+                if !row.is_whole() {
+                    return Err(contradiction("a changed row is missing values"));
+                }
+                forms.add_checked(sum, row.bytes(), &mut key)?;
+                bytes.extend_from_slice(row.bytes());
+                rows += 1;
+                self.left = self.left.saturating_sub(row.bytes().len() as u64);
+            }
+        }
+        Ok(RowBlock {
+            bytes: bytes.freeze(),
+            rows,
+        })
+    }
+}
+
+fn contradiction(why: &str) -> Fault {
+    Fault::new(
+        ErrorCode::Corrupted,
+        format!("the layers of a relation are inconsistent: {why}"),
+    )
+}

@@ -1,0 +1,63 @@
+//! Finds the values of a database's sequences at a restore point.
+
+use holdfast_source::LayerReader;
+use holdfast_types::Fault;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::instant::before;
+use super::{LayerCatalog, SelectedDatabase};
+use crate::layer::catalog::from_json;
+use crate::schema::sequences::{SequenceMode, SequenceValue};
+
+/// Returns the values that were read at the restore point, or else first after it.
+pub(crate) async fn sequence_values(
+    database: &SelectedDatabase,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<SequenceValue>, Fault> {
+    let newest = database.newest()?;
+    let mut values = read_values(newest, layer_reader).await?;
+    let Some(upto) = database.upto else {
+        return Ok(values);
+    };
+    for value in &mut values {
+        value.mode = SequenceMode::PastCollision;
+    }
+    if let Some(log) = &database.log {
+        // A follower leaves out the sequences that were set back.
+        log.update(&mut values);
+        return Ok(values);
+    }
+    // The values are from the layer's end. A later truncation may have restarted them.
+    let later = newest
+        .catalog
+        .truncations
+        .iter()
+        .filter(|(_, at)| at.commit >= upto);
+    let truncated: BTreeSet<(&String, &String)> = later
+        .filter_map(|(oid, _)| newest.relation(*oid))
+        .map(|entry| (&entry.layout.schema, &entry.layout.name))
+        .collect();
+    let earlier = read_values(before(&database.layers)?, layer_reader).await?;
+    let earlier: BTreeMap<_, _> = earlier.iter().map(|it| (it.oid, it)).collect();
+    for value in &mut values {
+        let owner = value.owned_by.as_ref();
+        if owner.is_some_and(|(schema, table, _)| truncated.contains(&(schema, table))) {
+            value.mode = SequenceMode::AtLeastColumn;
+        }
+        if let Some(earlier) = earlier.get(&value.oid) {
+            value.allow_for_restart(earlier);
+        }
+    }
+    Ok(values)
+}
+
+async fn read_values(
+    layer: &LayerCatalog,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<SequenceValue>, Fault> {
+    from_json(
+        &layer_reader
+            .blob(layer.layer, &layer.catalog.sequences)
+            .await?,
+    )
+}

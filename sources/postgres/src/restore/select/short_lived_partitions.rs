@@ -1,0 +1,170 @@
+//! Finds tables that were partitions only between two known states of a database.
+//!
+//! No backup has them as partitions, so their parent cannot be restored as of a point at which it
+//! had their rows. The change log shows them if their parent is published and they were written
+//! to, but it does not say which table the parent is.
+
+use holdfast_source::LogReader;
+use holdfast_types::{Fault, SegmentId};
+use std::collections::BTreeMap;
+
+use super::SelectedDatabase;
+use super::instant::before;
+use super::log_gaps::SegmentState;
+use super::unknown_objects::UnknownObjects;
+use crate::layer::catalog::DatabaseCatalog;
+use crate::layer::name_list::list;
+use crate::log::changes::UnplannedRelation;
+use crate::restore::Finding;
+use crate::schema::PG_CLASS;
+use crate::schema::definition_marks::ObjectKey;
+use crate::server::layout::{DefinitionReason, Handling, Layout, Oid};
+
+/// The number of segments before a restore point's whose partitions may still have existed at that
+/// point. A segment is described after its end, so the previous one is not enough.
+const RECENT_SEGMENTS: usize = 2;
+
+/// The schemas and names of tables that may have been partitions.
+type SeenPartitions = BTreeMap<Oid, (String, String)>;
+
+/// Adds the new tables that may have been partitions with rows at a restore point inside the newest
+/// layer.
+pub(super) fn check_layer(
+    selected: &SelectedDatabase,
+    before: &DatabaseCatalog,
+    unknown: &mut UnknownObjects,
+) -> Result<(), Fault> {
+    let newest = &selected.newest()?.catalog;
+    let changed = newest.unplanned.iter();
+    let changed = changed.filter(|it| selected.upto.is_none_or(|upto| it.first < upto));
+    let states = (before, newest.partitions.as_slice());
+    add_unrecorded(selected, named(changed), states, unknown)
+}
+
+/// Adds the partitions that may have existed at a restore point in the last of `segments`. `state`
+/// describes that segment, and `changed` comes from the log up to the point.
+pub(super) async fn check_log(
+    selected: &SelectedDatabase,
+    (log, segments): (&dyn LogReader, &[SegmentId]),
+    (state, changed): (&SegmentState, Vec<UnplannedRelation>),
+    unknown: &mut UnknownObjects,
+) -> Result<(), Fault> {
+    if partitioned_tables(selected)?.is_empty() {
+        return Ok(());
+    }
+    let base = &selected.newest()?.catalog;
+    let newest_first = || segments.iter().rev();
+    // The oldest description that is read below has the partitions that were changed before.
+    let since = newest_first().nth(RECENT_SEGMENTS).map_or(0, |it| it.end);
+    let recent = changed.iter().filter(|it| it.last.0 >= since);
+    // A later backup publishes new tables, so a change does not make one a partition.
+    let existing = &state.description.schema.relations;
+    let mut seen = named(recent.filter(|it| !existing.contains_key(&it.oid)));
+    for segment in newest_first().skip(1).take(RECENT_SEGMENTS) {
+        let earlier = SegmentState::read(log, base.relation_id(Oid(0)), *segment).await?;
+        let mut schema = earlier.description.schema;
+        for (oid, _) in schema.partitions {
+            let table = schema.relations.remove(&oid);
+            seen.extend(table.map(|table| (oid, (table.schema, table.name))));
+        }
+    }
+    let states = (base, state.description.schema.partitions.as_slice());
+    add_unrecorded(selected, seen, states, unknown)
+}
+
+fn named<'a>(changed: impl Iterator<Item = &'a UnplannedRelation>) -> SeenPartitions {
+    let named = changed.map(|it| (it.oid, (it.schema.clone(), it.name.clone())));
+    named.collect()
+}
+
+/// Adds the tables that are neither in the earlier layer nor among the later `partitions`, if a
+/// partitioned table is restored.
+fn add_unrecorded(
+    selected: &SelectedDatabase,
+    mut seen: SeenPartitions,
+    (earlier, partitions): (&DatabaseCatalog, &[(Oid, Oid)]),
+    unknown: &mut UnknownObjects,
+) -> Result<(), Fault> {
+    let Some(then) = &earlier.definitions else {
+        return Ok(());
+    };
+    if partitioned_tables(selected)?.is_empty() {
+        return Ok(());
+    }
+    for (partition, _) in partitions {
+        seen.remove(partition);
+    }
+    let database = selected.source_name()?;
+    let by_backup = earlier.left_out.exclude.read()?;
+    let exclusions = [&by_backup, &selected.without.patterns];
+    for (oid, (schema, name)) in seen {
+        let is_known = then.objects.contains_key(&ObjectKey::new(PG_CLASS, oid));
+        let is_excluded = (exclusions.iter()).any(|it| it.has_table(database, &schema, &name));
+        if !is_known && !is_excluded {
+            let shown = format!("{schema}.{name}").escape_debug().to_string();
+            unknown.add(database, &shown, "possibly a partition at that time");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the findings for short-lived objects and changes that may have left no trace. Only a dry
+/// run shows the one for the database, because such objects do not make others wrong.
+pub(crate) fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Fault> {
+    let mut findings = Vec::new();
+    if selected.upto.is_none() {
+        return Ok(findings);
+    }
+    if selected.chosen().is_none() {
+        findings.push(Finding::remark(
+            "objects created and dropped within one layer",
+            "no backup contains them",
+        ));
+    }
+    // The collected log describes the database every few seconds.
+    if selected.log.is_some() {
+        return Ok(findings);
+    }
+    let tables = partitioned_tables(selected)?;
+    if !tables.is_empty() {
+        findings.push(Finding::changed(
+            format!("partitions of {}", list(&tables)),
+            "a table that was a partition only within the last layer can go unnoticed, and its \
+             rows are then missing",
+        ));
+    }
+    let then = before(&selected.layers)?.catalog.definitions.as_ref();
+    let states = then.zip(selected.newest()?.catalog.definitions.as_ref());
+    let tables = restored_tables(selected, |layout| {
+        let key = ObjectKey::new(PG_CLASS, layout.oid);
+        states.is_some_and(|(then, now)| now.has_new_file(then, &key))
+    })?;
+    if !tables.is_empty() {
+        findings.push(Finding::changed(
+            format!("properties of {}", list(&tables)),
+            "a name, owner, privilege or setting that was changed and changed back within the \
+             last layer goes unnoticed after TRUNCATE, REINDEX or REFRESH",
+        ));
+    }
+    Ok(findings)
+}
+
+fn partitioned_tables(selected: &SelectedDatabase) -> Result<Vec<String>, Fault> {
+    let partitioned = Handling::Definition(DefinitionReason::Partitioned);
+    restored_tables(selected, |layout| layout.handling == partitioned)
+}
+
+/// Returns the names of the restored tables that pass the filter.
+fn restored_tables(
+    selected: &SelectedDatabase,
+    passes: impl Fn(&Layout) -> bool,
+) -> Result<Vec<String>, Fault> {
+    let chosen = selected.chosen();
+    let layouts = (selected.newest()?.catalog.relations.iter()).map(|entry| &entry.layout);
+    let restored = layouts.filter(|layout| {
+        passes(layout)
+            && chosen.as_ref().is_none_or(|it| it.contains(&layout.oid))
+            && !selected.without.relations.contains(&layout.oid)
+    });
+    Ok(restored.map(Layout::display_name).collect())
+}

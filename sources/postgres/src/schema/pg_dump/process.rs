@@ -1,0 +1,177 @@
+//! Runs pg_dump. This is the only module that starts a program, and the simulator never uses it.
+
+use holdfast_types::{ErrorCode, Fault};
+use std::process::Stdio;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::Command;
+
+/// The maximum bytes kept of a program's error output.
+const MAX_STDERR_BYTES: usize = 16 * 1024;
+
+/// The environment variables that a program inherits. The operator's `PG…` variables must not
+/// affect the dump.
+const INHERITED_VARIABLES: [&str; 5] = ["PATH", "HOME", "LD_LIBRARY_PATH", "TMPDIR", "SYSTEMROOT"];
+
+/// A program with its arguments and environment. It is killed when the future that runs it is
+/// dropped.
+pub(super) struct Program {
+    path: String,
+    arguments: Vec<String>,
+    environment: Vec<(&'static str, String)>,
+    input: String,
+}
+
+impl Program {
+    pub(crate) fn new(path: impl Into<String>) -> Self {
+        Self {
+            path: path.into(),
+            arguments: Vec::new(),
+            environment: Vec::new(),
+            input: String::new(),
+        }
+    }
+
+    pub(super) fn arg(mut self, argument: impl Into<String>) -> Self {
+        self.arguments.push(argument.into());
+        self
+    }
+
+    /// Adds environment variables. Pass credentials this way, because any user can read arguments.
+    pub(super) fn envs(mut self, environment: Vec<(&'static str, String)>) -> Self {
+        self.environment.extend(environment);
+        self
+    }
+
+    /// Sets the program's standard input.
+    pub(super) fn input(mut self, input: String) -> Self {
+        self.input = input;
+        self
+    }
+
+    /// Runs the program to completion and returns its output, at most `limit` bytes.
+    ///
+    /// # Errors
+    /// `NotFound` if the program does not exist, `Unsupported` if it exceeds the limit,
+    /// `FailedPrecondition` with its error output if it fails, `Unavailable` if it is killed.
+    pub(super) async fn output(self, limit: usize) -> Result<Vec<u8>, Fault> {
+        let failed = |error: std::io::Error| {
+            let code = match error.kind() {
+                std::io::ErrorKind::NotFound | std::io::ErrorKind::PermissionDenied => {
+                    ErrorCode::NotFound
+                }
+                std::io::ErrorKind::ArgumentListTooLong => ErrorCode::FailedPrecondition,
+                _ => ErrorCode::Unavailable,
+            };
+            Fault::new(code, format!("cannot run {}: {error}", self.path))
+        };
+        let mut command = Command::new(&self.path);
+        command.args(&self.arguments).env_clear();
+        command.envs(INHERITED_VARIABLES.into_iter().filter_map(|name| {
+            let value = std::env::var_os(name)?;
+            Some((name, value))
+        }));
+        command
+            .env("LC_ALL", "C")
+            .envs(self.environment)
+            .stdin(match self.input.is_empty() {
+                true => Stdio::null(),
+                false => Stdio::piped(),
+            })
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        let mut child = command.spawn().map_err(failed)?;
+        let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
+            return Err(Fault::new(
+                ErrorCode::Internal,
+                "the child process has no pipes",
+            ));
+        };
+        let (stdin, input) = (child.stdin.take(), self.input.as_bytes());
+        let write_input = async {
+            if let Some(mut stdin) = stdin {
+                // If the program exits before reading all its input, it reports the reason itself.
+                let _ = stdin.write_all(input).await;
+            }
+        };
+        let ((), written, error_output) = tokio::join!(
+            write_input,
+            read_up_to(stdout, limit),
+            read_up_to(stderr, MAX_STDERR_BYTES)
+        );
+        let (written, error_output) = (written.map_err(failed)?, error_output.map_err(failed)?);
+        if written.len() > limit {
+            return Err(Fault::new(
+                ErrorCode::Unsupported,
+                format!("{} wrote more than {limit} bytes", self.path),
+            ));
+        }
+        let status = child.wait().await.map_err(failed)?;
+        if status.success() {
+            return Ok(written);
+        }
+        let error_output = String::from_utf8_lossy(&error_output);
+        let code = match status.code() {
+            Some(_) => ErrorCode::FailedPrecondition,
+            // The program was killed, for example by the out-of-memory killer.
+            None => ErrorCode::Unavailable,
+        };
+        Err(Fault::new(
+            code,
+            format!("{} failed ({status}): {}", self.path, error_output.trim()),
+        ))
+    }
+}
+
+/// Reads to the end, or to one byte past the limit. The rest is left unread, so the program's next
+/// write fails and it exits.
+async fn read_up_to(pipe: impl AsyncRead + Unpin, limit: usize) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let max_bytes = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
+    pipe.take(max_bytes).read_to_end(&mut bytes).await?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shell(script: &str) -> Program {
+        Program::new("/bin/sh").arg("-c").arg(script)
+    }
+
+    #[tokio::test]
+    async fn a_program_gives_what_it_wrote_and_says_why_it_failed() {
+        let written = shell("printf hello").output(100).await.expect("runs");
+        assert_eq!(written, b"hello");
+        let long = "x".repeat(1 << 20);
+        let written = shell("cat").input(long.clone()).output(2 << 20).await;
+        assert!(written.expect("runs") == long.as_bytes());
+        let written = shell("echo done").input(long).output(100).await;
+        assert_eq!(written.expect("it need not read"), b"done\n");
+        let fault = shell("echo no disk >&2; exit 3")
+            .output(100)
+            .await
+            .expect_err("it fails");
+        assert_eq!(fault.code, ErrorCode::FailedPrecondition);
+        assert!(fault.message.contains("no disk"), "{fault}");
+        let fault = shell("kill -KILL $$").output(100).await;
+        assert_eq!(fault.expect_err("killed").code, ErrorCode::Unavailable);
+        let fault = shell("yes").output(1000).await.expect_err("too much");
+        assert_eq!(fault.code, ErrorCode::Unsupported);
+        let fault = Program::new("/nowhere/pg_dump").output(1).await;
+        assert_eq!(fault.expect_err("not there").code, ErrorCode::NotFound);
+    }
+
+    #[tokio::test]
+    async fn the_operators_settings_do_not_leak_in() {
+        let written = shell("env")
+            .envs(vec![("PGUSER", "alice".to_owned())])
+            .output(10_000)
+            .await
+            .expect("runs");
+        let text = String::from_utf8(written).expect("text");
+        assert!(text.contains("PGUSER=alice"), "{text}");
+        assert!(!text.contains("CARGO"), "{text}");
+    }
+}

@@ -1,0 +1,20 @@
+//! Maps partitions to their parent tables.
+
+use holdfast_types::Fault;
+
+use crate::server::layout::Oid;
+use crate::server::session::Session;
+use crate::server::text_row::ask;
+
+/// Returns each partition in the database with the partitioned table that it is attached to.
+///
+/// # Errors
+/// The query fails.
+pub async fn partitions(session: &Session) -> Result<Vec<(Oid, Oid)>, Fault> {
+    let sql = "SELECT i.inhrelid, i.inhparent FROM pg_catalog.pg_inherits AS i \
+         JOIN pg_catalog.pg_class AS c ON c.oid = i.inhrelid WHERE c.relispartition AND c.relkind IN ('r', 'p', 'f') ORDER BY 1";
+    let rows = ask(session, "cannot list partitions", sql).await?;
+    rows.iter()
+        .map(|row| Ok((row.oid(0)?, row.oid(1)?)))
+        .collect()
+}

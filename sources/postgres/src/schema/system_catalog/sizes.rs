@@ -1,0 +1,52 @@
+//! The current sizes of tables.
+
+use holdfast_types::Fault;
+use std::collections::BTreeMap;
+
+use super::RelationFacts;
+use crate::server::layout::Oid;
+use crate::server::session::Session;
+
+/// A size function waits for locks, so one long `ALTER` would block the whole query. Locked tables
+/// are therefore skipped. The function bypasses the snapshot, and returns null for a dropped table.
+const SIZES: &str = "
+SELECT c.oid, coalesce(pg_catalog.pg_relation_size(c.oid), 0),
+       coalesce(pg_catalog.pg_relation_size(nullif(c.reltoastrelid, 0)), 0)
+FROM pg_catalog.pg_class c
+WHERE c.oid = ANY ($1) AND c.relkind = 'r' AND c.oid NOT IN (
+    SELECT l.relation FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.database
+    WHERE d.datname = pg_catalog.current_database() AND l.locktype = 'relation' AND l.mode = 'AccessExclusiveLock')";
+
+/// Returns the heap size and the total size, in bytes, of each table that is not locked. The server
+/// must open each table for this, which takes several times as long as listing it.
+pub(crate) async fn sizes(
+    session: &Session,
+    tables: &[Oid],
+) -> Result<BTreeMap<Oid, (u64, u64)>, Fault> {
+    if tables.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let tables: Vec<u32> = tables.iter().map(|oid| oid.0).collect();
+    let rows = session.query(SIZES, &[&tables]).await?;
+    let sizes = rows.iter().map(|row| {
+        let size = |index: usize| u64::try_from(row.get::<_, i64>(index)).unwrap_or(0);
+        (Oid(row.get(0)), (size(1), size(1) + size(2)))
+    });
+    Ok(sizes.collect())
+}
+
+/// Replaces the estimated sizes of relations with current ones. A locked relation keeps its
+/// estimate. That suffices for a plan, whose last range is open-ended.
+pub(super) async fn measure(
+    session: &Session,
+    relations: Vec<&mut RelationFacts>,
+) -> Result<(), Fault> {
+    let tables: Vec<Oid> = relations.iter().map(|facts| facts.layout.oid).collect();
+    let sizes = sizes(session, &tables).await?;
+    for facts in relations {
+        if let Some(size) = sizes.get(&facts.layout.oid) {
+            (facts.heap_bytes, facts.total_bytes) = *size;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,16 @@
+//! Talks to a server: connections, sessions, `COPY`, the replication protocol and their values.
+
+pub(crate) mod backslashes;
+pub mod copy;
+pub mod dsn;
+pub(crate) mod event_triggers;
+pub mod identifier;
+pub mod layout;
+pub(crate) mod lock_capacity;
+pub mod pgoutput;
+pub mod replication;
+pub(crate) mod search_path;
+pub mod session;
+pub(crate) mod text_row;
+pub(crate) mod throttle;
+pub mod tuple;

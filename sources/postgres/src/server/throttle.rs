@@ -1,0 +1,168 @@
+//! The limits that all tasks of this process share on one member: streams, bytes per second, and
+//! spare connections for the application.
+
+use holdfast_env::Clock;
+use holdfast_types::{ErrorCode, Fault};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::server::session::{CLIENTS, Session};
+
+/// The number of a member's databases that are settled at once. Each uses up to
+/// [`SETTLING_SESSIONS`] sessions.
+const SETTLING: usize = 2;
+
+/// Two snapshot holders, one session that creates the snapshot, and one reader each for changes,
+/// relations and catalogs.
+const SETTLING_SESSIONS: usize = 6;
+
+/// The burst allowance after a pause.
+const BURST: Duration = Duration::from_millis(250);
+
+/// The number of connections left free for the application, in addition to the server's reserved
+/// ones.
+const SPARE_CONNECTIONS: i64 = 3;
+
+/// The number of readers beyond the number of streams. They open the next part or finish the
+/// previous one, so that the server never waits for either.
+const READY: usize = 1;
+
+/// Limits the streams and the bytes per second that this process uses on one member.
+#[derive(Debug)]
+pub(crate) struct MemberThrottle {
+    clock: Arc<dyn Clock>,
+    /// Limits the relation readers, each of which has a session.
+    readers: Semaphore,
+    /// Limits the readers to which the server is sending rows.
+    streams: Semaphore,
+    settling: Semaphore,
+    bytes_per_second: Option<u64>,
+    /// The time until which the bytes sent so far use up the rate.
+    used_until: Mutex<Duration>,
+}
+
+impl MemberThrottle {
+    pub(crate) fn new(
+        clock: Arc<dyn Clock>,
+        streams: usize,
+        bytes_per_second: Option<u64>,
+    ) -> Self {
+        Self {
+            clock,
+            readers: Semaphore::new(readers(streams).clamp(1, Semaphore::MAX_PERMITS)),
+            streams: Semaphore::new(streams.clamp(1, Semaphore::MAX_PERMITS)),
+            settling: Semaphore::new(SETTLING),
+            bytes_per_second,
+            used_until: Mutex::default(),
+        }
+    }
+
+    /// Waits for a reader permit, which covers one session.
+    pub(crate) async fn reader(&self) -> Result<SemaphorePermit<'_>, Fault> {
+        self.readers.acquire().await.map_err(|_| closed())
+    }
+
+    /// Waits for a stream permit, which lets a reader receive a part.
+    pub(crate) async fn stream(&self) -> Result<SemaphorePermit<'_>, Fault> {
+        self.streams.acquire().await.map_err(|_| closed())
+    }
+
+    /// Takes up to `limit` idle streams without waiting.
+    pub(crate) fn idle_streams(&self, limit: usize) -> Vec<SemaphorePermit<'_>> {
+        let idle = std::iter::from_fn(|| self.streams.try_acquire().ok());
+        idle.take(limit).collect()
+    }
+
+    /// Waits for a permit to settle a database.
+    pub(crate) async fn settling(&self) -> Result<SemaphorePermit<'_>, Fault> {
+        self.settling.acquire().await.map_err(|_| closed())
+    }
+
+    /// Waits until `bytes` of rows that were just read are within the rate limit. This also slows
+    /// the server.
+    pub(crate) async fn pass(&self, bytes: u64) {
+        let Some(rate) = self.bytes_per_second else {
+            return;
+        };
+        let wait = {
+            let now = self.clock.monotonic();
+            let mut used_until = self
+                .used_until
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            let from = (*used_until).max(now.saturating_sub(BURST));
+            let takes = u128::from(bytes) * 1_000_000 / u128::from(rate.max(1));
+            *used_until = from + Duration::from_micros(u64::try_from(takes).unwrap_or(u64::MAX));
+            used_until.saturating_sub(now)
+        };
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
+        }
+    }
+}
+
+/// Returns the maximum number of concurrent sessions of one process on a member, for the preflight
+/// check.
+pub(crate) fn max_member_sessions(streams: usize) -> usize {
+    readers(streams)
+        .saturating_add(SETTLING * SETTLING_SESSIONS)
+        .saturating_add(1)
+}
+
+fn readers(streams: usize) -> usize {
+    streams.saturating_add(READY)
+}
+
+fn closed() -> Fault {
+    Fault::new(ErrorCode::Internal, "the member's client was closed")
+}
+
+/// Checks that the server has spare connections for its application.
+///
+/// # Errors
+/// `Unavailable` if it does not. The caller can retry later.
+pub(crate) async fn check_spare_connections(session: &Session) -> Result<(), Fault> {
+    let row = session
+        .query_one(
+            &format!("SELECT pg_catalog.current_setting('max_connections')::pg_catalog.int8
+                  - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int8
+                  - coalesce(pg_catalog.current_setting('reserved_connections', true)::pg_catalog.int8, 0)
+                  - {CLIENTS}"),
+            &[],
+        )
+        .await?;
+    let free: i64 = row.get(0);
+    if free >= SPARE_CONNECTIONS {
+        return Ok(());
+    }
+    Err(Fault::new(
+        ErrorCode::Unavailable,
+        format!(
+            "the server has only {} free connections, which are left for the application",
+            free.max(0)
+        ),
+    )
+    .hint("Holdfast will retry; raise max_connections, or give backups fewer streams"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_env::Env;
+
+    #[tokio::test]
+    async fn bytes_pass_at_the_rate_and_no_slower() {
+        let clock: Arc<dyn Clock> = Env::system().clock;
+        let throttle = MemberThrottle::new(Arc::clone(&clock), 1, Some(1_000_000));
+        let begun = clock.monotonic();
+        // The burst covers the first quarter of a second.
+        for _ in 0..100 {
+            throttle.pass(6_500).await;
+        }
+        let took = (clock.monotonic() - begun).as_millis();
+        assert!((350..1500).contains(&took), "{took} ms");
+        let free = MemberThrottle::new(clock, 1, None);
+        free.pass(u64::MAX).await;
+    }
+}
